@@ -13,7 +13,7 @@ import type { ProtectedVm, ProtectedVmStatus } from "../api/protected-vm.ts";
 import type { Action, Observed, Plan, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { planProtectedVm } from "./core/protected-vm.ts";
 import { decideStatusWrite, withoutMetrics } from "../cluster/core/objects/status-write.ts";
-import { planInvalid } from "./core/status/invalid-vm.ts";
+import { planInvalid } from "./core/status/protected-vm-status.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { isSameJson } from "../lib/json-merge.ts";
 import { KubeFailure } from "../platform/kube/kube-failure.ts";

@@ -30,10 +30,10 @@ import {
   type Outcome,
 } from "./operation.ts";
 import { planStatus, planStatusEvents } from "./status/protected-vm-status.ts";
-import { applyReferenceGrace } from "./status/reference-grace.ts";
-import { restoreOverrides } from "../../cluster/core/guest/resized-spec.ts";
+import { applyReferenceGrace } from "./creation/creation.ts";
+import { restoreAppliedHardware } from "../../cluster/core/guest/resized-spec.ts";
 import { diffJson } from "../../lib/json-merge.ts";
-import { exemptNeededHosts } from "./move/needed-hosts.ts";
+import { exemptNeededHosts } from "./move/side-replacement.ts";
 import { present } from "../../lib/assert.ts";
 import { findAnyContext } from "../../cluster/core/sides/pinned-context.ts";
 import { EXCLUSIVE, FIRST, LAST, PAIR_UPDATE, PROTECTION, AMENDMENTS } from "./operation-table.ts";
@@ -46,7 +46,7 @@ const STALLED_RECHECK_MS = 30_000;
 
 /** A reapplied manifest may undo a resize for a moment. No planner must see that, or it would retire the added disks. */
 export function planProtectedVm(observed: Observed): Plan {
-  const [{ virtualMachine }, spec] = [observed, restoreOverrides(observed)];
+  const [{ virtualMachine }, spec] = [observed, restoreAppliedHardware(observed)];
   if (virtualMachine === undefined || spec === undefined) {
     return planObserved(observed);
   }

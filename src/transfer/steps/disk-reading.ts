@@ -31,11 +31,10 @@ import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
 import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
-import { STATE_CLAIM_LABEL, hasPersistentState } from "../../cluster/core/objects/persistent-state.ts";
+import { STATE_CLAIM_LABEL, hasPersistentState, STATE_VOLUME } from "../../cluster/core/objects/persistent-state.ts";
 import { expandSpec, hasPresets } from "../../cluster/core/objects/spec-expansion.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
-import { STATE_VOLUME } from "../../cluster/core/objects/persistent-state.ts";
-import { overrideHardware } from "../../cluster/core/objects/hardware-overrides.ts";
+import { applyHardware } from "../../cluster/core/objects/hardware-changes.ts";
 
 export type FoundExport = {
   readonly vm: ProtectedVmView;
@@ -148,7 +147,7 @@ function applyDiskOverrides(machine: Json, { metadata, spec, status }: Protected
   const disks = spec?.hardware?.disks?.filter(({ name, state }) => present?.includes(name) === (state !== "Absent"));
   return disks === undefined || spec?.virtualMachineTemplate === undefined
     ? machine
-    : overrideHardware(machine, { disks }, { name: metadata.name, isTemplate: true });
+    : applyHardware(machine, { disks }, { name: metadata.name, isTemplate: true });
 }
 
 async function readMachine(session: TransferSession, { metadata, spec }: ProtectedVmView): Promise<Json> {

@@ -19,7 +19,7 @@ import type { GuestNotes } from "../objects/guest-notes.ts";
 import { type GuestSource, listClaimVolumes, listWritableVolumes } from "./guest-source.ts";
 import type { PairView } from "./pair-view.ts";
 import type { Observed } from "./plan-types.ts";
-import { listAddedClaims } from "./claim-overrides.ts";
+import { listAddedClaims } from "./resized-spec.ts";
 
 /** Marks a DataVolume that is imported from a URL rather than created empty. */
 export const FETCHED_ANNOTATION = "twinrun.dev/fetched";

@@ -1,13 +1,14 @@
 /** The parts of machine pinning (sides/pinned-context.ts) that follow from the notes: identity, description and machine model. */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
-import { isFinal } from "../objects/cluster-objects.ts";
+import { isFinal, type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
-import { chooseNextMachine } from "./next-machine.ts";
 import { DEFERRED_MARK } from "./deferred-edit.ts";
 import type { GuestSource } from "./guest-source.ts";
-import { findPairTsc } from "./pair-tsc.ts";
-import type { PairView } from "./pair-view.ts";
+import type { PairView, PairSide } from "./pair-view.ts";
+import { chooseMachine, type MachineChoice, type MachineModel } from "../objects/common-machine.ts";
+import { readOriginalSpec } from "./original-spec.ts";
+import { parseTscFrequency } from "../../../lib/tsc.ts";
 
 /** An edit that waits for the guest's next start. */
 export type PendingEdit = { readonly source: GuestSource; readonly fields: readonly string[] };
@@ -54,3 +55,50 @@ export function planMachineNotes(source: GuestSource, view: PairView): Pick<Gues
 export const hasNoQemu = ({ hasShutDown, sides }: PairView): boolean =>
   hasShutDown &&
   sides.every(({ vmi, report }) => (vmi === undefined || isFinal(vmi)) && report?.wantedShape === undefined);
+
+/**
+ * Selects the CPU again, as for a first start. The machine type stays, unless the spec names a version or the nodes' QEMU no
+ * longer has it. Then the owner's own type counts, which the adoption of a VirtualMachine has replaced by a versioned one.
+ */
+export function chooseNextMachine(
+  { spec, virtualMachine }: Pick<GuestSource, "spec" | "virtualMachine">,
+  stored: MachineModel,
+  [first, second]: readonly [ClusterNode, ClusterNode],
+): MachineChoice {
+  const choose = (type: string | undefined): MachineChoice =>
+    chooseMachine(mergeJson(spec, { domain: { machine: { type: type ?? null } } }), first, second);
+  const requested = readText(spec, "domain", "machine", "type");
+  const type = /[0-9][.][0-9]/.test(requested ?? "") ? requested : (stored.type ?? requested);
+  const choice = choose(type);
+  if (choice.tag === "chosen" || type !== stored.type) {
+    return choice;
+  }
+  const original = virtualMachine && readOriginalSpec(virtualMachine);
+  return choose(
+    original === undefined ? requested : readText(original, "template", "spec", "domain", "machine", "type"),
+  );
+}
+
+/**
+ * The TSC frequency of the VM that runs, or the stored one. With `invtsc` or Hyper-V re-enlightenment, KubeVirt gives each
+ * instance the cluster's lowest frequency at its creation, which changes when nodes fail or reboot, and QEMU rejects a state with
+ * another one. So the pair stores the primary's, and the hook writes it into every later instance.
+ */
+const findPairTsc = ({ primary, notes }: PairView): number | undefined =>
+  readInstanceTsc(primary?.vmi) ?? notes.machine.tscFrequency;
+
+/** A standby can have another frequency if it was created together with the primary, or by an older release. */
+export function findTscMismatch({ primary }: PairView, { vmi }: PairSide): string | undefined {
+  const [expected, own] = [readInstanceTsc(primary?.vmi), readInstanceTsc(vmi)];
+  return expected === undefined || own === undefined || own === expected
+    ? undefined
+    : `its TSC frequency is ${own} Hz, and the VM's ${expected} Hz`;
+}
+
+function readInstanceTsc(vmi: Vmi | undefined): number | undefined {
+  const annotations = vmi?.metadata.annotations ?? {};
+  // The description of a VM that was protected live has its own frequency, which replaces the hint.
+  return vmi === undefined || isFinal(vmi) || vmiAnnotations.runningMachine in annotations
+    ? undefined
+    : parseTscFrequency(annotations[vmiAnnotations.tscFrequency] ?? vmi.status?.topologyHints?.tscFrequency);
+}

@@ -38,8 +38,8 @@ export function listVmDisks({ protectedVm, pair, findVirtualMachine }: VmObjects
   const virtualMachine =
     name === undefined ? undefined : findVirtualMachine({ namespace: metadata.namespace ?? "", name });
   const owner = { protectedVm: { metadata, spec: virtualMachine === undefined ? spec : {} }, virtualMachine };
-  const listWith = (overrides: HardwareSpec | undefined, isNew: boolean): readonly VmDisk[] =>
-    listSpecDisks(buildResizedSpec(owner, overrides)).map((disk) => ({ ...disk, isNew }));
+  const listWith = (hardware: HardwareSpec | undefined, isNew: boolean): readonly VmDisk[] =>
+    listSpecDisks(buildResizedSpec(owner, hardware)).map((disk) => ({ ...disk, isNew }));
   const { applied, previous = applied } = (pair && parseNotes(pair)?.resize) ?? {};
   const all = [...listWith(previous, false), ...listWith(applied, true), ...listWith(spec.hardware, true)];
   const running = listRunningDisks(pair, buildResizedSpec(owner, previous));

@@ -25,7 +25,7 @@ import { isNamedCpuModel } from "./requested-cpu.ts";
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
 export type MachineModel = CommonCpu & {
   readonly type?: string | undefined;
-  /** In Hz, of a VM for which KubeVirt configures one; see pair-tsc.ts. */
+  /** In Hz, of a VM for which KubeVirt configures one; see machine-pinning.ts. */
   readonly tscFrequency?: number | undefined;
 };
 

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { readPath } from "../../../lib/json-merge.ts";
-import { overrideHardware } from "./hardware-overrides.ts";
+import { applyHardware } from "./hardware-changes.ts";
 
 test.each([
   {
@@ -19,6 +19,6 @@ test.each([
   { kind: "unlimited", cpu: { cores: 2 }, before: undefined, after: undefined },
 ])("the requests and limits of $kind CPUs follow a resize to 8", ({ cpu, before, after }) => {
   const spec = { template: { spec: { domain: { cpu, resources: before } } } };
-  const resized = overrideHardware(spec, { cpus: 8 }, { name: "db", isTemplate: true });
+  const resized = applyHardware(spec, { cpus: 8 }, { name: "db", isTemplate: true });
   expect(readPath(resized, "template", "spec", "domain", "resources")).toEqual(after);
 });

@@ -7,13 +7,8 @@
  */
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
-import {
-  type AttachedClaim,
-  findResizedDisk,
-  listAttachedClaims,
-  listUncopiedClaims,
-} from "../guest/claim-overrides.ts";
 import { claimNameOf } from "../guest/guest-source.ts";
+import { type AttachedClaim, findResizedDisk, listAttachedClaims, listUncopiedClaims } from "../guest/resized-spec.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
@@ -85,14 +80,14 @@ export function findClaimHolder(observed: Observed, view: PairView): PairSide {
     : { ...noted, heldClaims: new Map(Object.entries(claims)) };
 }
 
-/** Names a claim of `overrides` without whose data the VM would boot on this side. */
+/** Names a claim of `hardware` without whose data the VM would boot on this side. */
 export function findMissingData(
   observed: Observed,
   view: PairView,
   side: PairSide,
-  overrides: HardwareSpec | undefined,
+  hardware: HardwareSpec | undefined,
 ): string | undefined {
-  const [uncopied] = listUncopiedClaims(observed, view, overrides);
+  const [uncopied] = listUncopiedClaims(observed, view, hardware);
   const holder = uncopied && findClaimHolder(observed, view);
   return holder === undefined || holder.node === side.node
     ? undefined

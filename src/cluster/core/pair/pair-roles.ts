@@ -27,7 +27,7 @@ import {
   peerOf,
 } from "../guest/pair-view.ts";
 import { isConflictOnBothSides } from "../guest/replica-conflict.ts";
-import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
+import type { Action, Observed, PlannedEvent, EventReason } from "../guest/plan-types.ts";
 import { hasFailedSince } from "../guest/stale-report.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { SWITCHOVER_CAUSE } from "../faults/takeover-tracker.ts";
@@ -251,14 +251,7 @@ export function planForLiveSides(
 const isSilentSinceNodeFailure = ({ state, report }: PairSide): boolean =>
   report !== undefined && hasFailedSince(state, Date.parse(report.reportedAt));
 
-const refused = (
-  reason: "SwitchoverRefused" | "FailoverRefused" | "OverrideRefused",
-  message: string,
-): PlannedEvent => ({
-  type: "Warning",
-  reason,
-  message,
-});
+const refused = (reason: EventReason, message: string): PlannedEvent => ({ type: "Warning", reason, message });
 
 function planSwitchover(observed: Observed, view: PairView, target: string): RolePlan {
   const close = (event: PlannedEvent): RolePlan => closeRequest(view, "switchoverTo", event);
@@ -318,14 +311,13 @@ function findStandbyBlocker(view: PairView, standby: string): string | undefined
   return unmet === undefined ? undefined : `the VM has to wait for ${unmet}`;
 }
 
-function findSwitchoverError({ pair, primary, notes }: PairView, nowMs: number): string | undefined {
-  const report = primary?.report;
+function findSwitchoverError(view: PairView, nowMs: number): string | undefined {
+  const [{ pair }, report] = [view, view.primary?.report];
   const isObserved = report !== undefined && report.observedGeneration >= (pair.metadata.generation ?? 0);
   if (isObserved && report.trouble !== undefined) {
     return report.trouble;
   }
-  const isTimedOut =
-    notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_TIMEOUT_MS;
+  const isTimedOut = isExpired(view, nowMs);
   return isTimedOut ? `the VM did not move within ${REQUEST_TIMEOUT_MS / 1000} s; check its conditions` : undefined;
 }
 
@@ -364,16 +356,10 @@ function planEvacuation(observed: Observed, view: PairView, switchover: PlannedS
   const { primary } = view;
   const drained: PlannedSwitchover = { cause: `${primary?.node ?? ""} is being drained`, reason: "Evacuating" };
   const planned = primary?.isEvacuated === true ? drained : switchover;
-  return primary === undefined || planned === undefined || !view.isRedundant || peerOf(view, primary).isEvacuated
-    ? retainRoles(view)
-    : planAutomaticSwitchover(observed, view, { ...planned, target: peerOf(view, primary).node });
-}
-
-function planAutomaticSwitchover(
-  observed: Observed,
-  view: PairView,
-  { cause, reason, target }: PlannedSwitchover & { readonly target: string },
-): RolePlan {
+  if (primary === undefined || planned === undefined || !view.isRedundant || peerOf(view, primary).isEvacuated) {
+    return retainRoles(view);
+  }
+  const [{ cause, reason }, target] = [planned, peerOf(view, primary).node];
   const unmet = findPause(observed, view) ?? findSwitchoverBlocker(view) ?? findRetryDelay(observed, view);
   if (unmet !== undefined) {
     return { ...retainRoles(view), message: `${cause}; the VM waits for ${unmet}` };

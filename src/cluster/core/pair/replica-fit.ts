@@ -2,7 +2,7 @@
  * Whether a new VMI of a placed VM could be scheduled on its node. Kubernetes applies scheduling rules only to new pods, so
  * a replica can run where it could not start again. It stays there, but nothing may stop it in order to start it again.
  */
-import { chooseNextMachine } from "../guest/next-machine.ts";
+import { chooseNextMachine } from "../guest/machine-pinning.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { decideTranslatedNetworks, findOldAgentBlocker } from "../guest/translated-networks.ts";
 import type { ClusterNode } from "../objects/cluster-objects.ts";

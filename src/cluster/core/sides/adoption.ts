@@ -27,7 +27,7 @@ import type { GuestSource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
+import { type Action, deleteInstance, type Observed, planInstanceEnd } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/replica-template.ts";
@@ -305,7 +305,7 @@ export function planHalt(observed: Observed, reason: string): readonly Action[] 
     ...(isMarkedForHalt(observed)
       ? []
       : [patchVirtualMachine(virtualMachine, { metadata: { annotations }, spec: halted })]),
-    ...(vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)]),
+    ...planInstanceEnd(vmi, reason),
   ];
 }
 

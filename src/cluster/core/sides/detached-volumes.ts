@@ -1,21 +1,20 @@
 /**
- * Volumes of detached disks. Only the owner's copy is known to be current, and no later replica receives one. If such a disk were
- * attached on any other side, a stale or empty volume would overwrite it.
+ * Disks whose data only one side has, because they were detached or are new. Only the owner's copy of a detached disk is known to be
+ * current, and no later replica receives one. If it were attached on any other side, a stale or empty volume would overwrite it.
  */
 import { parsePin } from "../../../api/pinned-machine.ts";
 import { formatReleaseCommand, type RetiredNote } from "../../../api/retired-volumes.ts";
 import { distinctSideName } from "../../../api/guest-names.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
-import { readObjects } from "../../../lib/json-merge.ts";
+import { readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes, listWritableVolumes } from "../guest/guest-source.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
-import { buildResizedSpec } from "../guest/resized-spec.ts";
+import { buildResizedSpec, listAttachedClaims, listUncopiedClaims } from "../guest/resized-spec.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findUnfilledDisk } from "./unfilled-disk.ts";
 import { areDisksAccepted } from "./owner-volumes.ts";
 import { STATE_VOLUME } from "../objects/persistent-state.ts";
 import {
@@ -31,7 +30,6 @@ import {
 } from "./stored-volumes.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
-import { listAttachedClaims, listUncopiedClaims } from "../guest/claim-overrides.ts";
 import { findMissingData } from "../pair/claim-holder.ts";
 
 type DetachedVolume = {
@@ -143,17 +141,17 @@ export function findStaleCopy(context: GuestContext, view: PairView, side: PairS
   return problem === undefined ? undefined : `${problem}. To start the VM now, undo the change of that disk`;
 }
 
-/** Ignores the claims that `overrides` attach, whose data replaces that of all earlier copies. */
+/** Ignores the claims that `hardware` attaches, whose data replaces that of all earlier copies. */
 function findStaleDisk(
   { observed, source }: Pick<GuestContext, "observed" | "source">,
   view: PairView,
   side: PairSide,
-  overrides: HardwareSpec | undefined,
+  hardware: HardwareSpec | undefined,
 ): string | undefined {
   const exists = (note: RetiredNote): boolean =>
     findNotedVolume(observed, note)?.objects.some((object) => !isTerminating(object)) === true;
   const detached = (view.notes.retired ?? []).filter((note) => note.reason === "Detached" && exists(note));
-  const attached = listUncopiedClaims(observed, view, overrides).map(({ disk }) => disk);
+  const attached = listUncopiedClaims(observed, view, hardware).map(({ disk }) => disk);
   return listSideVolumes(source, side, observed.protectedVm.metadata.namespace ?? "")
     .filter(({ volume }) => !attached.includes(volume))
     .map(({ volume: disk, claim }) => {
@@ -196,4 +194,32 @@ function describeWrongCopy(
     ? `the data of detached disk ${disk} is on ${node}; switch over to that node first`
     : `the data of detached disk ${disk} is in claim ${namespace}/${claim} on ${node}, which no replica uses; export it, give ` +
         `the new disk another name, or discard the data (${release})`;
+}
+
+/**
+ * Explains why `side` lacks the initial data of a disk that a user has added or made writable, until the VM has run with it. Only
+ * the origin has the user's claim, or fills a DataVolume from its source. An empty volume on the other side would overwrite that
+ * data if the VM booted there.
+ */
+function findUnfilledDisk(
+  { observed, source }: Pick<GuestContext, "observed" | "source">,
+  view: PairView,
+  side: PairSide,
+  disk: string,
+): string | undefined {
+  const [peer, recorded] = [peerOf(view, side), Object.values(view.notes.claims ?? {})];
+  if (!peer.isOrigin || recorded.length === 0 || recorded.some((claims) => Object.hasOwn(claims, disk))) {
+    return undefined;
+  }
+  const volume = listWritableVolumes(source).find((each) => readItemName(each) === disk);
+  const claim = volume && claimNameOf(volume);
+  const template = source.dataVolumeTemplates.find((each) => readText(each, "metadata", "name") === claim);
+  // A disk that only `spec.hardware` adds is empty on both sides.
+  const mayHaveData =
+    claim !== undefined &&
+    readPath(template, "spec", "source", "blank") === undefined &&
+    readHardware(buildResizedSpec(observed)).disks.some(({ name }) => name === disk);
+  return mayHaveData
+    ? `disk ${disk} is new or was read-only, and its data is on ${peer.node}; switch over to that node first`
+    : undefined;
 }

@@ -61,14 +61,14 @@ const hasRecordedClaim = (context: GuestContext, { notes }: PairView, side: Pair
     ({ volume, uid }) => uid !== undefined && uid === notes.claims?.[side.node]?.[volume],
   );
 
-/** If only one of its volumes was emptied, the others still have their data. */
+/** True unless the side is empty or has no data that the override gave up. One emptied volume does not make it empty. */
 function mayHaveOtherData({ report }: PairSide, override: PairReport["override"]): boolean {
   const { generation, volumes = [] } = report?.content ?? {};
   const isEmpty = volumes.length > 0 && volumes.every(({ state }) => state === "Empty");
   return !isEmpty && (generation === undefined || isRetiredBy(generation, override));
 }
 
-/** A QEMU on volumes that an override is about to select would let the present primary overwrite them. */
+/** True until an override has selected these volumes. A QEMU on them would let the present primary overwrite them. */
 export function awaitsSelection({ protectedVm }: Observed, { notes }: PairView, { node, report }: PairSide): boolean {
   const request = parseOverrideRequest(protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
   return request?.node === node && notes.override?.otherVolumesOn === node && report?.override?.at !== request.at;

@@ -70,7 +70,7 @@ export function planClaimNotes(
   return Object.fromEntries(entries);
 }
 
-/** Only by its claim can an engine distinguish a new device, which it may overwrite, from another disk under the old name. */
+/** Notes the uids of Block claims. Only by those can an engine tell a new device, which it may overwrite, from another disk. */
 export function planBlockClaimsNote(
   { observed, source, identity }: GuestContext,
   { sides }: PairView,

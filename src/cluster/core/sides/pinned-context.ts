@@ -59,18 +59,15 @@ function decidePin(context: GuestContext, view: PairView): MachinePin {
   const running = findRunningSide(view);
   // A backup may be restored to other nodes and networks.
   const isRestored = running === undefined && awaitsResume(view.pair, context.observed.protectedVm.metadata);
-  const stored = hasStopped(view) || hasNoQemu(view) || isRestored ? {} : parsePin(view.pair.metadata.annotations);
+  const stored: MachinePin =
+    hasStopped(view) || hasNoQemu(view) || isRestored ? {} : parsePin(view.pair.metadata.annotations);
   const fallback = isRestored ? undefined : decideFallback(context, view, stored);
-  return { ...decideMachine({ ...context, source: omitFailedEdit(context.source, fallback) }, view, stored), fallback };
-}
-
-function decideMachine(context: GuestContext, view: PairView, stored: MachinePin): MachinePin {
-  const running = findRunningSide(view);
   return {
-    template: decideTemplate(context, view, stored),
+    template: decideTemplate({ ...context, source: omitFailedEdit(context.source, fallback) }, view, stored),
     isAssumed: stored.isAssumed ?? ((stored.template === undefined && running !== undefined) || undefined),
     hasRun: stored.hasRun ?? (running !== undefined || undefined),
     ...decideHardware(stored, running),
+    fallback,
   };
 }
 

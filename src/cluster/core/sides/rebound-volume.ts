@@ -7,12 +7,11 @@
  *   pair --reserved again--> own VMI deleted --> pair deleted --> the other side's objects deleted --> creation.ts
  */
 import { isReserved, isUnmanagedVmi, mayHaveGuest, planReservationRenewal } from "./adoption.ts";
-import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { deletePair, planUnusedCleanup } from "./object-cleanup.ts";
 import { isUnstarted } from "../guest/power-view.ts";
-import { type Action, deleteInstance } from "../guest/plan-types.ts";
+import { type Action, planInstanceEnd } from "../guest/plan-types.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-affinity.ts";
 import { readRecordedTerm } from "../objects/guest-notes.ts";
 
@@ -62,7 +61,7 @@ export function planUnstartedTeardown(
   if (vmi === undefined || (isUnmanagedVmi(vmi, identity.guest) && mayHaveGuest(vmi))) {
     return [deletePair(view, reason)];
   }
-  return isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
+  return planInstanceEnd(vmi, reason);
 }
 
 const hasNeverRun = (view: PairView, own: PairSide): boolean =>

@@ -60,7 +60,7 @@ function findVolumeProblem(context: GuestContext, view: PairView, side: PairSide
     : findStaleCopy(context, view, side);
 }
 
-/** A VM that does not run, or is being stopped already, has nothing to lose. Edits that wait for a restart count. */
+/** Checks that the VM would start again, with the edits that wait for that. A VM that does not run has nothing to lose. */
 export function checkRestart(observed: Observed, view: PairView, next?: GuestSource): RestartCheck {
   const choice = findSource(observed);
   if (isStopRequested(view)) {

@@ -37,7 +37,7 @@ export function listManagedVolumes(observed: Observed): readonly StoredVolume[] 
   return [...names.values()].flatMap((name) => findStoredVolume(observed, name) ?? []);
 }
 
-/** A claim that was recreated under the same name is another volume. */
+/** Compares uids, because a claim that was recreated under the same name is another volume. */
 export const isNoteOf = ({ uid }: RetiredNote, { objects }: StoredVolume): boolean =>
   objects.some(({ metadata }) => metadata.uid === uid);
 
@@ -84,6 +84,6 @@ export const parseDiskName = (name: string): string =>
 export const readCreationMs = (object: Pick<ClusterObject, "metadata"> | undefined): number =>
   Date.parse(object?.metadata.creationTimestamp ?? "");
 
-/** Such a volume is empty, or has only what this run of the VM has copied to it. */
+/** True if the volume was created after the running VMI. It is then empty, or has only what this run has copied to it. */
 export const isNewerThanRun = (view: PairView, { objects }: StoredVolume): boolean =>
   objects.every((object) => readCreationMs(object) > readCreationMs(findRunningSide(view)?.vmi));

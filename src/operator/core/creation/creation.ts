@@ -32,15 +32,18 @@ import { listFaults } from "../../../cluster/core/guest/pair-view.ts";
 import { planLeftoverCleanup } from "../../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
 import { encodePlacementInput } from "../../../cluster/core/pair/placement-input.ts";
-import type { Action } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
-import type { VmFacts, Outcome } from "../operation.ts";
+import type { VmFacts, Outcome, Findings } from "../operation.ts";
 import { viewMigration, hasArrived } from "../../../live-protection/core/plan/migration-view.ts";
-import { findSource } from "../../../cluster/core/guest/guest-source.ts";
+import { findSource, findAnySource } from "../../../cluster/core/guest/guest-source.ts";
 import { pinRunningMachine } from "../../../cluster/core/guest/machine-pinning.ts";
 import { planMigration } from "../../../live-protection/core/plan/migration-plan.ts";
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import type { StalledProblem } from "../../../cluster/core/sides/side-template.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
+import { findMissingAttachment } from "../../../cluster/core/guest/guest-networks.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 const MIGRATION_RECHECK_MS = 5_000;
 
@@ -161,16 +164,36 @@ function planPair(context: GuestContext, placement: Placed): Outcome {
   const { observed, source, identity } = context;
   const isRunning = findUnmanagedVmi(observed, source, identity.guest) !== undefined;
   const hadPair = isReserved(source) || isRunning || observed.previous?.liveProtection?.attempt !== undefined;
-  const recordDeletions = hadPair ? [planRecordDeletion(context)] : [];
+  const deletion: Action = { tag: "deleteRecord", guest: identity.guest, quorums: listOwnQuorums(observed) };
   return {
-    actions: [...recordDeletions, { tag: "applyPair", pair }],
+    actions: [...(hadPair ? [deletion] : []), { tag: "applyPair", pair }],
     findings: { waitsFor: "the replicas to be created" },
     events: [{ type: "Normal", reason: "Placed", message: `the VM starts on ${first}, its standby on ${second}` }],
   };
 }
 
-const planRecordDeletion = ({ observed, identity }: GuestContext): Action => ({
-  tag: "deleteRecord",
-  guest: identity.guest,
-  quorums: listOwnQuorums(observed),
-});
+/**
+ * Grace period for the references of a new ProtectedVM. Helm and Argo CD may create it before the VirtualMachine, SplitSitePair or
+ * network of the same commit, and take Stalled for a failure.
+ */
+const GRACE_MS = 60_000;
+const MISSING_REFERENCE: readonly StalledReason[] = ["VirtualMachineNotFound", "SplitSitePairNotFound"];
+
+export function applyReferenceGrace(observed: Observed, findings: Findings): Findings {
+  const { protectedVm, pair, nowMs } = observed;
+  const { stalled } = findings;
+  const isNew =
+    pair === undefined && elapsedSince(Date.parse(protectedVm.metadata.creationTimestamp ?? ""), nowMs) < GRACE_MS;
+  return isNew &&
+    stalled !== undefined &&
+    (MISSING_REFERENCE.includes(stalled.reason) || isAboutMissingNetwork(observed, stalled.message))
+    ? { ...findings, stalled: undefined, waitsFor: `a referenced object: ${stalled.message}` }
+    : findings;
+}
+
+/** The reason NotProtectable has other causes too, which no wait removes. */
+function isAboutMissingNetwork(observed: Observed, message: string): boolean {
+  const choice = findAnySource(observed);
+  const missing = choice.tag === "found" ? findMissingAttachment(observed, choice.source) : undefined;
+  return missing !== undefined && message.endsWith(missing);
+}

@@ -13,12 +13,7 @@ import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../../cluster/core/gue
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, isStopRequested } from "../../../cluster/core/guest/power-view.ts";
-import {
-  findCondition,
-  isTerminating,
-  type VirtualMachine,
-  type Vmi,
-} from "../../../cluster/core/objects/cluster-objects.ts";
+import { findCondition, isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readStall } from "../../../cluster/core/guest/recorded-state.ts";
 import { type FirstStartNote, readRecordedTerm } from "../../../cluster/core/objects/guest-notes.ts";
 import { listOwnQuorums } from "../../../cluster/core/pair/pair-quorum.ts";
@@ -62,31 +57,23 @@ export function noteFirstStart({ context, view }: PairFacts<"context" | "view">)
 }
 
 /** Undefined unless the VM waits for its first start, and would run without Twinrun. */
-function planFirstStartNote(context: GuestContext, view: PairView): FirstStartNote | undefined {
-  const { observed, source, identity } = context;
-  const [own, { virtualMachine }] = [findOwnSide(view), source];
-  if (own === undefined || virtualMachine === undefined || !awaitsFirstStart(view)) {
+function planFirstStartNote({ observed, source, identity }: GuestContext, view: PairView): FirstStartNote | undefined {
+  const [own, { virtualMachine }, { firstStart: before, isPending, resize }] = [findOwnSide(view), source, view.notes];
+  // The note begins while the pair is pending, so a VM that has lost its note by running never gets another.
+  const isWaiting = (before !== undefined || isPending === true) && !mayHaveRun(view);
+  if (own === undefined || virtualMachine === undefined || !isWaiting) {
     return undefined;
   }
   const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
-  const wasRunning = isStoppedForProtection(observed, view, unmanagedVmi);
+  const wasRunning =
+    before?.wasRunning ?? (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && mayRestart(observed));
   if (!wasRunning && !restartsAutomatically(readOriginalSpec(virtualMachine))) {
     return undefined;
   }
-  const waiting = { wasRunning: wasRunning || undefined };
-  return unmanagedVmi !== undefined || isHeld(view)
-    ? waiting
-    : { ...waiting, ...planTimes(observed, own, view.notes.firstStart) };
+  // No time counts while something else keeps the VM from starting.
+  const isHeld = unmanagedVmi !== undefined || isStopRequested(view) || resize?.step !== undefined;
+  return { wasRunning: wasRunning || undefined, ...(isHeld ? {} : planTimes(observed, own, before)) };
 }
-
-/** The note begins while the pair is pending, so a VM that has lost its note by running never gets another. */
-const awaitsFirstStart = (view: PairView): boolean =>
-  (view.notes.firstStart !== undefined || view.notes.isPending === true) && !mayHaveRun(view);
-
-const isStoppedForProtection = (observed: Observed, { notes }: PairView, unmanagedVmi: Vmi | undefined): boolean =>
-  notes.firstStart?.wasRunning ?? (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && mayRestart(observed));
-
-const isHeld = (view: PairView): boolean => isStopRequested(view) || view.notes.resize?.step !== undefined;
 
 function planTimes(observed: Observed, own: PairSide, note: FirstStartNote = {}): FirstStartNote {
   const now = new Date(observed.nowMs).toISOString();
@@ -100,7 +87,7 @@ function findError(observed: Observed, own: PairSide): string | undefined {
   return findInstanceError(observed, own) ?? (failure?.status === "True" ? failure.message : refusal);
 }
 
-/** A VM that did not run before may take hours to import its disks, so only a lasting error ends its start. */
+/** Returns the error that ends the start. A VM that did not run before may import its disks for hours, so it has no timeout. */
 function findStartError(context: GuestContext, view: PairView, own: PairSide): string | undefined {
   const { observed } = context;
   const { wasRunning, since, failingSince } = planFirstStartNote(context, view) ?? {};
@@ -148,7 +135,7 @@ export function planFailedStart({ observed, view }: VmFacts<"observed" | "view">
   return message === undefined ? undefined : report(message, planTeardown(context, view, own, virtualMachine));
 }
 
-/** The VM may have started, and even failed over, without a report. A pending pair has no engines. */
+/** True if the VM may have started, and even failed over, without a report. A pending pair has no engines. */
 const isInDoubt = ({ notes, sides }: PairView, own: PairSide): boolean =>
   notes.isPending !== true &&
   (own.state.unavailableSinceMs !== undefined ||
@@ -159,7 +146,7 @@ const report = (message: string, actions: readonly Action[]): Outcome => ({
   findings: { stalled: { reason: "StartFailed", message }, settlesInMs: actions.length === 0 ? undefined : 1_000 },
 });
 
-/** The notes end with the pair, so the VirtualMachine has to show that it is to be started. */
+/** Removes the pair. Its notes end with it, so the VirtualMachine is first marked if it has to be started. */
 function planTeardown(
   context: GuestContext,
   view: PairView,
@@ -186,7 +173,10 @@ function planRelease(context: GuestContext, virtualMachine: VirtualMachine): rea
   return [...planStartAndRestore(context, virtualMachine), record];
 }
 
-/** The operator may not call KubeVirt's start, so a VirtualMachine with runStrategy Manual has Once until its VMI exists. */
+/**
+ * Restores and starts the VirtualMachine. The operator may not call KubeVirt's start, so one with runStrategy Manual has Once
+ * until its VMI exists.
+ */
 function planStartAndRestore(context: GuestContext, virtualMachine: VirtualMachine): readonly Action[] {
   const { observed, source, identity } = context;
   const { spec = {}, metadata } = virtualMachine;

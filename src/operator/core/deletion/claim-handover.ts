@@ -27,7 +27,7 @@ import { claimNameOf, listClaimVolumes } from "../../../cluster/core/guest/guest
 import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
 import { isLost, type PairSide, type PairView, peerOf, viewFutureSide } from "../../../cluster/core/guest/pair-view.ts";
 import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts";
-import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { type Action, type Observed, planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import { isTerminating, type VirtualMachine, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
@@ -48,13 +48,16 @@ import type { VolumeMove, PairFacts, Outcome } from "../operation.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { listOwnedVolumes } from "../../../cluster/core/sides/volumes.ts";
 
-/** True if no replica is the adopted VirtualMachine's own, and none stands in for it until an override's loser is released. */
+/**
+ * True if an adopted VM has left its VirtualMachine's volumes for good. Volumes that an override has retired do not count, because
+ * the VM returns to them once a user releases them.
+ */
 export const hasLeftOwnVolumes = ({ protectedVm }: Observed, { notes, sides }: PairView): boolean =>
   protectedVm.spec.virtualMachineRef !== undefined &&
   readDisplacedOrigin(notes) === undefined &&
   !sides.some(({ isVirtualMachine }) => isVirtualMachine);
 
-/** The replica whose claims the VirtualMachine gets. A replica in the shared namespace has none that it could use. */
+/** Selects the heir: the replica whose claims the VirtualMachine gets. One in the shared namespace has none that it could use. */
 function findHeir({ protectedVm }: Observed, view: PairView): PairSide {
   const owner = findOwnerSide(view);
   const peer = peerOf(view, owner);
@@ -78,7 +81,7 @@ export function describeHandover(observed: Observed, view: PairView): ProtectedV
 
 type HandoverWait = { readonly wait: { readonly node: string; readonly message: string }; readonly isBlocked: boolean };
 
-/** The protection cannot end before the handover. `node` is where the VM should run meanwhile. */
+/** Returns what a deletion waits for until the handover is done. `node` is where the VM should run meanwhile. */
 export function findHandoverWait(context: GuestContext, view: PairView): HandoverWait | undefined {
   if (!hasLeftOwnVolumes(context.observed, view)) {
     return undefined;
@@ -94,7 +97,7 @@ export function findHandoverWait(context: GuestContext, view: PairView): Handove
   return view.hasShutDown && !isBlocked ? undefined : { wait: { node: peerOf(view, heir).node, message }, isBlocked };
 }
 
-/** KubeVirt stores UEFI variables under the name of the VMI, so only an engine can give them to the VirtualMachine. */
+/** Returns why a stopped VM has to start first. Only an engine can copy UEFI variables, which KubeVirt stores by VMI name. */
 function findStoppedBlocker(context: GuestContext, view: PairView, heir: PairSide): string | undefined {
   const hasVariables = readPath(context.source.spec, "domain", "firmware", "bootloader", "efi", "persistent") === true;
   const lacksClaim = findMissingData(context.observed, view, heir, view.notes.resize?.applied) !== undefined;
@@ -119,7 +122,7 @@ const hasLostData = (context: GuestContext, view: PairView, side: PairSide): boo
   evaluateSideCopy(view, side) === "unusable" ||
   (!isHandedOver(context, side) && findLostVolume(context, view, side) !== undefined);
 
-/** Precedes the step that ends the protection of a stopped VM. The guards of that step apply to the handover too. */
+/** Puts the handover before a step that ends the protection of a stopped VM, so that the guards of that step apply to it too. */
 export function addStoppedHandover<Step extends { readonly tag: string }>(
   step: Step,
   view: PairView,
@@ -164,9 +167,8 @@ export function planClaimHandover({
 
 function planStep(context: GuestContext, view: PairView, vm: VirtualMachine, heir: PairSide): VolumeMove {
   const { namespace = "", name } = vm.metadata;
-  if (heir.vmi !== undefined && hasLiveInstance(heir)) {
-    const reason = `VirtualMachine ${name} takes over its volumes`;
-    return { actions: isTerminating(heir.vmi) ? [] : [deleteInstance(heir.vmi, reason)] };
+  if (hasLiveInstance(heir)) {
+    return { actions: planInstanceEnd(heir.vmi, `VirtualMachine ${name} takes over its volumes`) };
   }
   // Before the quorum has dropped the standby, a failover could need it.
   if (view.primary?.report?.state !== "alone") {
@@ -177,7 +179,7 @@ function planStep(context: GuestContext, view: PairView, vm: VirtualMachine, hei
   return actions.length > 0 ? { actions } : { moved, isHandover: true };
 }
 
-/** The VirtualMachine must get complete volumes, and a resync must overwrite nothing that the VM lacks. */
+/** True if the heir's volumes are complete, and a resync would overwrite nothing on them that the VM lacks. */
 function isHeirReady(context: GuestContext, view: PairView, heir: PairSide): boolean {
   const { observed, source, identity } = context;
   const claims = listSideVolumes(source, heir, identity.namespace).map(({ claim }) => observed.findClaim(claim));
@@ -189,16 +191,16 @@ function isHeirReady(context: GuestContext, view: PairView, heir: PairSide): boo
   return isUsable && findFormerVmi(observed) === undefined && mayLoseStandby(view) && continuesPeer(observed, view);
 }
 
-/** The VirtualMachine's former VMI stays while its node is down, and the next one needs its name. */
+/** Finds the VirtualMachine's former VMI, which stays while its node is down. The next one needs its name. */
 const findFormerVmi = ({ virtualMachine, findVmi }: Observed): Vmi | undefined =>
   virtualMachine && findVmi({ namespace: virtualMachine.metadata.namespace ?? "", name: virtualMachine.metadata.name });
 
-/** Its firmware state may have the VirtualMachine's label already, and then seems lost. */
+/** True once the VirtualMachine names the heir's claims. The heir's firmware state may then be relabelled, and seem lost. */
 const isHandedOver = (context: GuestContext, heir: PairSide): boolean =>
   context.source.virtualMachine !== undefined &&
   planVmClaims(context, context.source.virtualMachine, heir).length === 0;
 
-/** The patch that undoes the adoption must not bring the former claims back. */
+/** Makes the VirtualMachine name the heir's claims, also in the patch that undoes the adoption. */
 function planVmClaims({ observed, source }: GuestContext, vm: VirtualMachine, heir: PairSide): readonly Action[] {
   const volumes = listExistingVolumes(observed, source, heir);
   const { spec = {}, metadata } = vm;
@@ -216,7 +218,7 @@ function planVmClaims({ observed, source }: GuestContext, vm: VirtualMachine, he
   return [patchVirtualMachine(vm, { metadata: { annotations }, spec: diffJson(spec, desired) })];
 }
 
-/** KubeVirt rejects a DataVolume template that no volume refers to. */
+/** Replaces volumes, and drops their DataVolume templates: KubeVirt rejects one that no volume refers to. */
 function replaceClaims(vmSpec: Json, replacements: readonly Json[]): Json {
   const volumes = readObjects(vmSpec, "template", "spec", "volumes").map(
     (volume) => replacements.find((each) => readItemName(each) === readItemName(volume)) ?? volume,

@@ -62,7 +62,10 @@ function findPendingVm(observed: Observed): PendingVm | undefined {
     : { virtualMachine, record };
 }
 
-/** A conversion that has begun is completed without the annotation. Nothing can be created in a namespace that is being deleted. */
+/**
+ * True if the VM is to be kept as a VirtualMachine. A conversion that has begun is completed without the annotation. Nothing can
+ * be created in a namespace that is being deleted.
+ */
 export function isConverting(observed: Observed): boolean {
   const { protectedVm, scheduling } = observed;
   const isRequested =
@@ -89,7 +92,7 @@ export function findSurvivingSide(observed: Observed, view: PairView): PairSide 
   );
 }
 
-/** KubeVirt stores UEFI variables under the name of the VMI, so a VirtualMachine with another name would lose them. */
+/** Names the future VirtualMachine. With UEFI variables it gets the VMI's name, under which KubeVirt stores them. */
 export function nameConvertedVm(observed: Observed, view: PairView | undefined): string | undefined {
   const { protectedVm, previous } = observed;
   if (!isConverting(observed)) {
@@ -118,7 +121,7 @@ export function findConversionBlocker(observed: Observed, view: PairView): strin
   return problem === undefined ? undefined : `the VM cannot be kept as VirtualMachine ${name}: ${problem}`;
 }
 
-/** KubeVirt would give the VirtualMachine any VMI, and any firmware state, that has its name. */
+/** Finds an object that has the VirtualMachine's name already. KubeVirt would give it any such VMI or firmware state. */
 function findNamesake(observed: Observed, name: string, survivingVmi: string): string | undefined {
   const ref = { namespace: namespaceOf(observed), name };
   const isOwn = findPendingVm(observed)?.virtualMachine.metadata.name === name;
@@ -153,13 +156,13 @@ export function planConvertedVm(observed: Observed, view: PairView | undefined, 
   return { tag: "remove", actions, message: `creating VirtualMachine ${name}` };
 }
 
-/** Manual and Once, as with a template's default, leave a VM off that powers itself off. But they allow no start or no restart. */
+/** Never Manual or Once: they leave a VM off that powers itself off, as a template does, but allow no start or no restart. */
 const chooseRunStrategy = ({ protectedVm }: Observed): ConversionRecord["runStrategy"] =>
   protectedVm.spec.runStrategy === "Always" ? "Always" : "RerunOnFailure";
 
 type DesiredVm = { readonly name: string; readonly spec: Json; readonly record: ConversionRecord };
 
-/** An existing one is outdated if a stopped VM was started again before its pair was deleted. */
+/** Creates the VirtualMachine, or updates it: it is outdated if a stopped VM was started again before its pair was deleted. */
 function planWrite(observed: Observed, { name, spec, record }: DesiredVm): Action {
   const annotations = { [RECORD_ANNOTATION]: JSON.stringify(record) };
   const existing = findPendingVm(observed)?.virtualMachine;
@@ -213,7 +216,7 @@ export function patchVolumeMetadata(
   return { tag: "patchObject", kind: patched, name: { namespace, name }, patch: { metadata } };
 }
 
-/** The cleanup deletes every volume that still has the guest's label. */
+/** Removes the guest's label from the volumes that stay, because the cleanup deletes every volume that has it. */
 function planVolumeRelease(observed: Observed, record: ConversionRecord): Removal | undefined {
   const names = [...record.claims, ...listStateClaims(observed, record).map(({ metadata }) => metadata.name)];
   const actions = listOwnedVolumes(observed)
@@ -227,7 +230,7 @@ function planVolumeRelease(observed: Observed, record: ConversionRecord): Remova
   return actions.length === 0 ? undefined : { tag: "remove", actions, message: "releasing the volumes that stay" };
 }
 
-/** Unlike the cleanup, this also waits for a VMI on a lost node, which may still write to the kept volumes. */
+/** Gives the firmware state to the VirtualMachine. It first waits for the VMI, even on a lost node, where that may still write. */
 function planStateTransfer(observed: Observed, { virtualMachine, record }: PendingVm): Removal | undefined {
   const { name } = virtualMachine.metadata;
   if (observed.vmis.some(({ metadata }) => metadata.name === record.vmi)) {

@@ -44,7 +44,7 @@ export function findUnreleased(observed: Observed, view: PairView): string | und
         `${GUEST_LABEL} from their claims and DataVolumes`;
 }
 
-/** The loser of an override gets its record as a retired replica only when the VM runs. */
+/** Explains the wait for the replica that an override did not select. It is recorded as retired only when the VM runs. */
 export function findUnretiredLoser(context: GuestContext | undefined, view: PairView): string | undefined {
   const loser = context && findOverrideLoser(context, view);
   if (loser === undefined) {
@@ -57,7 +57,7 @@ export function findUnretiredLoser(context: GuestContext | undefined, view: Pair
   );
 }
 
-/** An owner that is about to boot may have lost its disks with its QEMU, which only the boot can show. */
+/** Explains the wait for an owner that is about to boot. It may have lost its disks with its QEMU, which only the boot shows. */
 export function findUncheckedOwner(view: PairView): string | undefined {
   const { primary, hasShutDown } = view;
   return primary === undefined || hasShutDown || findRunningSide(view) !== undefined || !hasSecondCopy(view)
@@ -143,7 +143,7 @@ export function findMissingOriginal(
   return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
 }
 
-/** A VM that was started at another site does not move back, and the vault may lack its last writes. */
+/** Explains why the origin may lack the last writes of a VM that now runs at another site. The vault may lack them too. */
 export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView): string | undefined {
   const last = primary ?? sides.find(({ node }) => node === notes.owner?.node);
   return last === undefined || last.isOrigin || (isInSync && sides.some(({ isOrigin }) => isOrigin))
@@ -182,7 +182,10 @@ export const findRetainedSide = (observed: Observed, view: PairView): PairSide |
 export const isDiscarded = ({ protectedVm }: Observed): boolean =>
   protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
-/** The deletion of a namespace removes both replicas. Waiting for consent then would save nothing, and block that deletion. */
+/**
+ * True if a user has given the disks up, or all of them are being deleted, as with their namespace. Waiting for consent then would
+ * save nothing, and block that deletion.
+ */
 export function mayDiscard(observed: Observed): boolean {
   const { virtualMachine, vmis } = observed;
   const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];

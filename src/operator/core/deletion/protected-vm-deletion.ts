@@ -88,7 +88,7 @@ import { encodeId, ID_ANNOTATION } from "../../../cluster/core/objects/vm-identi
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
-import { findUnusableOwner } from "../power/unusable-owner.ts";
+import { findUnusableOwner } from "../power/cold-start-plan.ts";
 import { planFailback } from "../../../recovery/core/plan/plan-failback.ts";
 import type { VolumeCheckRequest } from "../../../api/volume-check-request.ts";
 import type { StalledProblem } from "../../../cluster/core/sides/side-template.ts";
@@ -114,7 +114,7 @@ type DeletionStep =
 const handBack = (node: string, message: string): DeletionStep => ({ tag: "handBack", node, message });
 const remove = (actions: readonly Action[], message: string): Removal => ({ tag: "remove", actions, message });
 
-/** No finalizer can be added to an object that is being deleted. */
+/** Adds the finalizer and the VM's id, unless the object is being deleted: the API server would refuse that. */
 export function planFinalizer({ observed }: VmFacts<"observed">): Outcome | undefined {
   const { metadata } = observed.protectedVm;
   const id = encodeId(metadata, identifyGuest(observed).uid);
@@ -152,7 +152,7 @@ export function planDeletion(facts: VmFacts<"observed" | "view" | "protect" | "u
   return { actions, events, findings: { power, stalled, deleting: deleting + wait } };
 }
 
-/** The deletion reads the outcome of a failback from the status, so it also waits until that is written. */
+/** True until a failback has ended and the status has its outcome, from which the deletion reads it. */
 function awaitsFailback(observed: Observed, view: PairView | undefined): boolean {
   const failback = planFailback({ observed, view });
   const written = observed.previous?.recovery?.return?.phase;
@@ -371,7 +371,7 @@ function planStopped(
   return mayDiscard(observed) ? planDiscard(observed, view) : handBack(own.node, message);
 }
 
-/** If it were released now, a VM that is being stopped would boot, and one that is off for a restart would stay off. */
+/** True during a stop or restart. Released now, a VM that is being stopped would boot, and one in a restart would stay off. */
 function isPowerChanging(observed: Observed, view: PairView): boolean {
   const { state, since, stoppedBy } = readPower(view);
   const isChanging = state === "Off" ? stoppedBy === undefined && !isStoppedBySpec(observed) : since !== undefined;
@@ -441,7 +441,10 @@ function planUnstarted({ guest }: Observed, view: PairView, { vmi }: PairSide, v
 const hasFailedBack = ({ previous }: Observed): boolean =>
   ["Returned", "Overtaken"].includes(previous?.recovery?.return?.phase ?? "");
 
-/** A report may still show Superseded after a user removed disasterRecovery to resume here, or cancelled a failback. */
+/**
+ * True if the DRPolicy's vault reports a site failover. Such a report is outdated after a user has removed disasterRecovery to
+ * resume here, or has cancelled a failback.
+ */
 function runsAtOtherSite(view: PairView): boolean {
   const courier = findCourier(view);
   const hasPolicy = view.pair.spec.recovery !== undefined && findFailbackSpec(view.pair) === undefined;

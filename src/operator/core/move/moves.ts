@@ -12,7 +12,7 @@
  */
 import type { PairFacts, Outcome } from "../operation.ts";
 import { findGenerationConflict, findOutdatedRecord } from "../../../cluster/core/guest/replica-conflict.ts";
-import { findUnusableOwner } from "../power/unusable-owner.ts";
+import { findUnusableOwner } from "../power/cold-start-plan.ts";
 import { isCheckingVolumes } from "../power/volume-check.ts";
 import { findUnlistedPrimary } from "../restore/outdated-objects.ts";
 import { findVolumeMove } from "./volume-move.ts";

@@ -41,7 +41,7 @@ export function findPendingReturn(observed: Observed, view: PairView): PendingRe
   return { node: note.node, blocker };
 }
 
-/** No event signals the end of the delay, or the recovery of a node without a replica. */
+/** Returns when to look at a pending return again. No event signals the end of its delay, or the recovery of its node. */
 export const findReturnRecheck = (observed: Observed, view: PairView | undefined): number | undefined =>
   view && findPendingReturn(observed, view) && RECHECK_MS;
 
@@ -141,6 +141,6 @@ function hasLeftUnplanned({ pair: { spec }, notes: { owner }, primary, term }: P
   return hasLeft && !(spec.roles.primary === primary.node && spec.roles.term > owner.term);
 }
 
-/** Each attempt on a node that cannot keep a standby costs two full copies. After a failover, the failure is counted already. */
+/** True if a standby on the preferred node is given up, which has cost two full copies. After a failover that is counted already. */
 const hasStandbyFailed = ({ notes, term }: PairView, { replacement }: Change, preferred: string): boolean =>
   replacement?.lost.node === preferred && notes.inSyncTerm === term && !isCordoned(replacement.lost.state);

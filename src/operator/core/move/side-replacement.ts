@@ -15,7 +15,7 @@ import {
   peerOf,
   type PairSide,
 } from "../../../cluster/core/guest/pair-view.ts";
-import { findIsolation } from "../../../cluster/core/faults/component-faults.ts";
+import { findIsolation, clearNeededHosts } from "../../../cluster/core/faults/component-faults.ts";
 import { formatIsolation } from "../status/fault-report.ts";
 import { findOwnerSide, findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import {
@@ -30,8 +30,9 @@ import { encodePlacementInput, ruleOf } from "../../../cluster/core/pair/placeme
 import { followsPlacement, isBoundToNode, listSpecDifferences } from "../../../cluster/core/pair/spec-difference.ts";
 import type { Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { mayLoseStandby } from "../../../cluster/core/sides/side-instance.ts";
-import { chooseSideSuffix } from "../retirement/side-suffix.ts";
+import { chooseSideSuffix } from "../retirement/volume-disposal.ts";
 import { chooseReplacementNamespace } from "./volume-move.ts";
+import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 
 /** Finds a node for the side that is on a node in maintenance, or violates its placement. */
 export function findSubstitute(
@@ -48,7 +49,7 @@ export function findSubstitute(
   return findOtherPlacement(context, view, isMisplaced ? mayMove : isSideInMaintenance)?.node;
 }
 
-/** If the preferred node has no replica, the standby moves there first. */
+/** Returns the next step back to the preferred node. If that has no replica, the standby moves there first. */
 export function findReturnRequest(context: GuestContext, view: PairView): WorkRequest | undefined {
   const { node, blocker } = findPendingReturn(context.observed, view) ?? {};
   if (node === undefined || blocker !== undefined) {
@@ -64,15 +65,14 @@ export function findReturnRequest(context: GuestContext, view: PairView): WorkRe
 }
 
 /** `isRelocated`: the standby has to leave its node, although it works. */
-export const findReplacement = (context: GuestContext, view: PairView, isRelocated: boolean): Replacement | undefined =>
-  findOtherPlacement(context, view, (side) => isRelocated || needsReplacement(context.observed, view, side)) ??
-  findHealthierPlacement(context, view);
-
-/** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
-function findHealthierPlacement(context: GuestContext, view: PairView): Replacement | undefined {
+export function findReplacement(context: GuestContext, view: PairView, isRelocated: boolean): Replacement | undefined {
   const { observed } = context;
-  const lost = findReplaceable(view, (side) => !view.isInSync && isDegradedSide(observed, side));
-  return lost && findPlacementExcluding(context, view, lost, listDegradedNodes(observed, view));
+  // A standby that is not in sync needs a full copy anyway, and on a node that predicts a failure it may never start.
+  const degraded = findReplaceable(view, (side) => !view.isInSync && isDegradedSide(observed, side));
+  return (
+    findOtherPlacement(context, view, (side) => isRelocated || needsReplacement(observed, view, side)) ??
+    (degraded && findPlacementExcluding(context, view, degraded, listDegradedNodes(observed, view)))
+  );
 }
 
 function findOtherPlacement(
@@ -84,8 +84,8 @@ function findOtherPlacement(
   return lost === undefined ? undefined : findPlacementFor(context, view, lost);
 }
 
-/** A standby on a degraded node is better than none. */
-export function findPlacementFor(context: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
+/** Finds a node to take the place of `lost`. A degraded one is the last choice, but better than no standby. */
+function findPlacementFor(context: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
   const degraded = listDegradedNodes(context.observed, view);
   const healthy = degraded.length === 0 ? undefined : findPlacementExcluding(context, view, lost, degraded);
   return healthy ?? findPlacementExcluding(context, view, lost, []);
@@ -143,7 +143,7 @@ export function findPort({ settings, usedPorts }: Observed, own: number, nodes: 
   return isFree(own, usedPorts, nodes) ? own : findFreePort(settings.ports, usedPorts, nodes);
 }
 
-/** A side that is in sync is alive, whatever its node's conditions say. */
+/** True if the standby is misplaced, or is unusable and not in sync. One in sync is alive, whatever its node's conditions say. */
 function needsReplacement(observed: Observed, view: PairView, side: PairSide): boolean {
   const isElsewhere =
     mayLoseStandby(view) &&
@@ -227,4 +227,20 @@ export function findUnschedulableSide(
 
 export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent {
   return { type: "Normal", reason: "Reprotecting", message: `${node.metadata.name} takes the place of ${lost.node}` };
+}
+
+/**
+ * Exempts a host from isolation if no other node can take its replica, because an unreliable standby is better than none. Other
+ * components stay isolated: a resync to a disk that keeps failing would only slow the VM.
+ */
+export function exemptNeededHosts(observed: Observed, view: PairView): PairView {
+  if (observed.settings.isolatesNeededHosts !== false) {
+    return view;
+  }
+  const isNeeded = (node: string): boolean => {
+    const side = view.sides.find((each) => each.node === node);
+    const context = side && findAnyContext(observed, view);
+    return side !== undefined && (context === undefined || findPlacementFor(context, view, side) === undefined);
+  };
+  return { ...view, faults: clearNeededHosts(view.faults, isNeeded, observed.nowMs) };
 }

@@ -20,7 +20,7 @@ import {
   type PairView,
   peerOf,
 } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { type Action, type Observed, planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
 import {
   isFinal,
   isTerminating,
@@ -73,7 +73,7 @@ function findSharedReplica(context: GuestContext, { sides }: PairView): Replicas
   return { old, successor: viewSuccessor(context, old), reason };
 }
 
-/** A replica that has to leave its node gets its new volumes there. */
+/** Finds a replica whose volumes have another class than the spec. One that has to leave its node gets new volumes there. */
 function findReplicaInOtherClass(context: GuestContext, view: PairView): Replicas | undefined {
   const { observed, identity } = context;
   const differences = listSpecDifferences(observed, view).filter(({ exemptFrom }) => exemptFrom === undefined);
@@ -106,17 +106,16 @@ function planCorrection(context: GuestContext, view: PairView, replicas: Replica
   }
   const { vmi } = successor;
   const reason = "it was prepared for another storage class";
-  const ending = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
   const deletions = prepared
     .filter(isOutdated)
     .flatMap((volume) => planVolumeDeletion(volume, readDisposalEvidence(context, view, volume), reason));
   return {
     ...defer(replicas, "waiting for the deletion of its successor"),
-    actions: vmi === undefined ? deletions : ending,
+    actions: vmi === undefined ? deletions : planInstanceEnd(vmi, reason),
   };
 }
 
-/** A replica that changes nodes stays in the shared namespace if the VM might otherwise lose its protection for good. */
+/** Returns the namespace for a replica that changes nodes: still the shared one, if the VM might otherwise stay unprotected. */
 export function chooseReplacementNamespace(context: GuestContext, view: PairView, lost: PairSide): string {
   const { vmi } = viewSuccessor(context, lost);
   const stays = view.isInSync || !context.observed.settings.movesReplicas || (vmi !== undefined && !isRunning(vmi));
@@ -133,7 +132,7 @@ function viewSuccessor(
   return { ...old, vmiName, vmi, isEvacuated, report: old.report && { ...old.report, wantedShape: "standby" } };
 }
 
-/** A user's instance of the same name lacks the annotation, and no agent would accept it. */
+/** True if the VMI runs as a standby. A user's VMI of the same name lacks the annotation, and no agent would accept it. */
 const isRunning = (vmi: Vmi | undefined): boolean =>
   vmi?.status?.phase === "Running" &&
   !isTerminating(vmi) &&
@@ -144,7 +143,7 @@ const ageOf = ({ metadata }: Vmi, nowMs: number): number =>
 
 const defer = ({ reason }: Replicas, until: string): VolumeMove => ({ deferred: `${reason}: ${until}` });
 
-/** A blocked move gets no successor, which would hold memory and block a drain. */
+/** Returns what the move waits for. It gets no successor meanwhile, which would hold memory and block a drain. */
 function findMoveBlocker(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
   const { spec } = observed.protectedVm;
   if (view.hasShutDown) {
@@ -164,23 +163,20 @@ function findMoveBlocker(observed: Observed, view: PairView, { old, successor }:
   return isUpgrade && view.primary === old ? findPodNetworkBlocker(observed, view) : undefined;
 }
 
-/** An upgrade of Twinrun breaks no connection, so it leaves such a switchover to the user. */
+/** Explains why an upgrade leaves a switchover to the user: it would break connections of the VM or of its group. */
 export function findPodNetworkBlocker(observed: Observed, view: PairView): string | undefined {
-  const { metadata } = observed.protectedVm;
-  return groupHasPodNetwork(observed, view)
-    ? "a switchover breaks connections on the pod network, so start it yourself: " +
-        `kubectl twinrun switchover ${metadata.name} -n ${metadata.namespace ?? ""}`
+  const { name, namespace = "" } = observed.protectedVm.metadata;
+  const sides = [view, ...listGroupMembers(observed)].flatMap(({ pair }) => pair?.spec?.sides ?? []);
+  return sides.some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec))
+    ? `a switchover breaks connections on the pod network, so start it yourself: kubectl twinrun switchover ${name} -n ${namespace}`
     : undefined;
 }
 
-/** The VM's group counts too, because it follows a switchover. */
-function groupHasPodNetwork(observed: Observed, { pair }: PairView): boolean {
+export function listGroupMembers(observed: Observed): Observed["neighbours"] {
   const { group } = observed.protectedVm.spec.failover;
-  const members =
-    group === undefined ? [] : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
-  return [pair, ...members.map((member) => member.pair)]
-    .flatMap((each) => each?.spec?.sides ?? [])
-    .some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec));
+  return group === undefined
+    ? []
+    : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
 }
 
 function planProtected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
@@ -199,7 +195,7 @@ function planProtected(context: GuestContext, view: PairView, replicas: Replicas
   return old.vmi === undefined ? { retiredNode: old.node } : { request: { tag: "renew", reason, vmi: old.vmi } };
 }
 
-/** The agent of a node that is down is not replaced, and does not count. */
+/** True while agents of two revisions run. The agent of a node that is down is not replaced, and does not count. */
 export function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
   const ready = nodes.filter(isNodeReady);
   const names = new Set(ready.map(({ metadata }) => metadata.name));
@@ -240,7 +236,7 @@ function planSuccessor(context: GuestContext, view: PairView, replicas: Replicas
   return ageMs < RETRY_MS ? waiting : { ...waiting, actions };
 }
 
-/** Needs no turn, because the VM is unprotected already. */
+/** Continues a move while the old replica is not in sync. That needs no turn, because the VM is unprotected already. */
 function planUnprotected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
   const { old, successor } = replicas;
   const runsOnPeer = view.primary === peerOf(view, old) || view.isInTransition;
@@ -248,12 +244,15 @@ function planUnprotected(context: GuestContext, view: PairView, replicas: Replic
     return {};
   }
   if (isRunning(successor.vmi)) {
-    return planRetirement(view, replicas);
+    return planExchange(view, replicas);
   }
   return cannotStart(context, view, old) ? { actions: planSuccessorInstance(context, view, successor).actions } : {};
 }
 
-/** The cause may be the old storage, or Multus's isolation of the shared namespace. Then only the move protects the VM. */
+/**
+ * True if the old replica does not start, as on a failed storage or when Multus isolates the shared namespace. Only the move
+ * protects the VM then.
+ */
 function cannotStart(context: GuestContext, view: PairView, old: PairSide): boolean {
   const { vmi } = old;
   const isOverdue = vmi === undefined || isFinal(vmi) || ageOf(vmi, context.observed.nowMs) >= START_TIMEOUT_MS;
@@ -261,7 +260,7 @@ function cannotStart(context: GuestContext, view: PairView, old: PairSide): bool
   return isOverdue && !isStopping && planSideInstance(context, view, old).actions.length === 0;
 }
 
-function planRetirement({ primary }: PairView, { old, successor, reason }: Replicas): VolumeMove {
+function planExchange({ primary }: PairView, { old, successor, reason }: Replicas): VolumeMove {
   const retiredNode = old.node;
   if (primary?.report?.state !== "alone") {
     return { retiredNode };
@@ -269,5 +268,5 @@ function planRetirement({ primary }: PairView, { old, successor, reason }: Repli
   if (old.vmi === undefined || isFinal(old.vmi)) {
     return { retiredNode, moved: successor };
   }
-  return { retiredNode, actions: isTerminating(old.vmi) ? [] : [deleteInstance(old.vmi, reason)] };
+  return { retiredNode, actions: planInstanceEnd(old.vmi, reason) };
 }

@@ -1,8 +1,9 @@
 /**
- * Gives the loser of an override new volumes on the same node, so that the VM is protected again while the old ones are retired.
+ * The loser of an override is the replica that was not selected. It gets new volumes on the same node, so that the VM is protected
+ * again while the old ones are retired.
  *
- * The VM's original volumes are the user's, and have to hold its data when the protection ends. A replica of the operator stands in
- * for them, and gives way again when they are released:
+ * If the loser is the origin, its volumes are the user's, and have to hold the VM's data when the protection ends. A replica of the
+ * operator then stands in for it, and gives way again when a user releases those volumes:
  *
  *   released --> the stand-in becomes the standby --> its VMI ends --> the primary runs alone --> the origin is resynced
  */
@@ -14,7 +15,6 @@ import {
   peerOf,
   viewFutureSide,
 } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type GuestNotes, readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
@@ -33,10 +33,11 @@ import {
 import { listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import { readRunStrategy } from "../../../cluster/core/guest/run-strategy.ts";
 import { mayLoseStandby } from "../../../cluster/core/sides/side-instance.ts";
-import { chooseSideSuffix } from "../retirement/side-suffix.ts";
+import { chooseSideSuffix } from "../retirement/volume-disposal.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { planVolumes } from "../../../cluster/core/sides/volumes.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
 
 type LoserPlan = { readonly move?: VolumeMove; readonly switchover?: PlannedSwitchover; readonly deferred?: string };
 
@@ -47,7 +48,7 @@ export function planLoserReplacement({ context, view }: PairFacts<"context" | "v
     : { ...adoptRolePlan(planRoles(context.observed, view, { switchover })), move: move ?? {}, holds: ["override"] };
 }
 
-/** Nothing changes before the selected replica runs the VM, so that an override that cannot boot it is easy to take back. */
+/** Returns the next step. There is none before the selected replica runs the VM, so that a failed override is easy to take back. */
 function findLoserStep(context: GuestContext, view: PairView): LoserPlan | undefined {
   if (findRunningSide(view) === undefined) {
     return undefined;
@@ -63,10 +64,8 @@ function findLoserStep(context: GuestContext, view: PairView): LoserPlan | undef
   return { move: { retiredNode: node, moved, isStandIn: true } };
 }
 
-export const planInstanceEnd = ({ vmi }: Pick<PairSide, "vmi">, reason: string): readonly Action[] =>
-  vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
-
 function planOriginReturn(context: GuestContext, view: PairView): LoserPlan | undefined {
+  const { observed } = context;
   const found = findReturningOrigin(context, view);
   if (found === undefined) {
     return undefined;
@@ -74,25 +73,21 @@ function planOriginReturn(context: GuestContext, view: PairView): LoserPlan | un
   const { origin, standIn } = found;
   const cause = `the replica on ${origin.node} returns to the VM's original volumes`;
   if (view.primary === standIn) {
-    return planStandInSwitchover(context, view, cause);
+    const blocker = isTerminating(observed.protectedVm) ? undefined : findPodNetworkBlocker(observed, view);
+    if (blocker !== undefined) {
+      return { deferred: `${cause}: ${blocker}` };
+    }
+    return view.isRedundant ? { switchover: { cause, reason: "Evacuating" } } : undefined;
   }
   const retiredNode = origin.node;
   if (hasLiveInstance(standIn)) {
-    return mayLoseStandby(view) ? { move: { retiredNode, actions: planInstanceEnd(standIn, cause) } } : undefined;
+    return mayLoseStandby(view) ? { move: { retiredNode, actions: planInstanceEnd(standIn.vmi, cause) } } : undefined;
   }
   // Before the quorum has dropped the stand-in, a failover could boot the outdated volumes.
   return { move: view.primary?.report?.state === "alone" ? { retiredNode, moved: origin } : { retiredNode } };
 }
 
-function planStandInSwitchover({ observed }: GuestContext, view: PairView, cause: string): LoserPlan | undefined {
-  const blocker = isTerminating(observed.protectedVm) ? undefined : findPodNetworkBlocker(observed, view);
-  if (blocker !== undefined) {
-    return { deferred: `${cause}: ${blocker}` };
-  }
-  return view.isRedundant ? { switchover: { cause, reason: "Evacuating" } } : undefined;
-}
-
-/** A stand-in stays if the origin could not be started in its place. */
+/** Finds the released origin and its stand-in. Undefined if the origin could not be started in the stand-in's place. */
 function findReturningOrigin(
   { observed, source, identity }: GuestContext,
   view: PairView,
@@ -110,7 +105,7 @@ function findReturningOrigin(
   return problem !== undefined || (isManual && hasLiveInstance(standIn)) ? undefined : { origin, standIn };
 }
 
-/** A VirtualMachine that is no replica must not run: its VMI would open stale volumes. */
+/** Keeps a VirtualMachine that is no replica from running, because its VMI would open stale volumes. */
 export function planDisplacedVm({ context: { observed }, view }: PairFacts<"context" | "view">): Outcome | undefined {
   const vm = view.sides.some(({ isVirtualMachine }) => isVirtualMachine) ? undefined : findAdoptedVm(observed);
   if (vm === undefined) {
@@ -119,7 +114,7 @@ export function planDisplacedVm({ context: { observed }, view }: PairFacts<"cont
   const { namespace = "", name } = vm.metadata;
   const actions = [
     ...(["Manual", "Halted"].includes(readRunStrategy(vm.spec)) ? [] : planManualStrategy(vm)),
-    ...planInstanceEnd({ vmi: observed.findVmi({ namespace, name }) }, "another replica stands in for its volumes"),
+    ...planInstanceEnd(observed.findVmi({ namespace, name }), "another replica stands in for its volumes"),
   ];
   return { actions };
 }
@@ -148,7 +143,7 @@ export function planOverrideNote(context: GuestContext, view: PairView, exchange
   return Object.keys(note).length === 0 ? undefined : note;
 }
 
-/** What is noted about a node's volumes does not apply to those that replace them. */
+/** Retains the note, except what it says about the volumes that are `leaving`. */
 function retainUntilSync(view: PairView, leaving: PairSide | undefined): OverrideNote {
   const { otherVolumesOn, restored, released } = view.notes.override ?? {};
   const isOver = [leaving, findRunningSide(view)].some((side) => side?.node === otherVolumesOn);
@@ -159,7 +154,7 @@ function retainUntilSync(view: PairView, leaving: PairSide | undefined): Overrid
   };
 }
 
-/** Claims with other uids, as after a restore, have left the list of retired volumes without a release. */
+/** Notes the side whose engine may give up retired volumes. Claims with other uids, as after a restore, were not released. */
 function planRelease(
   context: GuestContext,
   view: PairView,
@@ -182,7 +177,7 @@ const encodeRelease = (view: PairView, { node }: PairSide): OverrideNote["releas
 const listClaimUids = (context: GuestContext, side: PairSide): readonly string[] =>
   listWritableClaims(context, side).flatMap(({ uid }) => uid ?? []);
 
-/** A replica that moves to another node or storage class leaves the original volumes for good. */
+/** Notes the origin while a stand-in has its place. A replica that moves to another node or class ends that for good. */
 function planDisplacedOrigin(
   context: GuestContext,
   { notes, sides }: PairView,

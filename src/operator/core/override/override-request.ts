@@ -7,7 +7,7 @@
  */
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
-import type { Action } from "../../../cluster/core/guest/plan-types.ts";
+import { type Action, planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import {
   planForLiveSides,
@@ -28,7 +28,6 @@ import {
 } from "../../../cluster/core/sides/replica-choice.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
-import { planInstanceEnd } from "./loser-replacement.ts";
 import { findPort, buildReplacementEvent } from "../move/side-replacement.ts";
 
 export type OverridePlan = {
@@ -73,18 +72,14 @@ export function planOverrideRequest(
       ? planReinstatement(context, view, request, choice.side)
       : refuse(view, "confirm the restore with a present replica first");
   }
-  return planPresentReplica(context, view, choice.side);
-}
-
-function planPresentReplica(context: GuestContext, view: PairView, side: PairSide): OverridePlan {
-  const rolePlan = planRoles(context.observed, view);
-  const isOther = rolePlan.override !== undefined && hasOtherClaims(context, view, side);
-  return { rolePlan, otherVolumesOn: isOther ? side.node : undefined };
+  const rolePlan = planRoles(observed, view);
+  const isOther = rolePlan.override !== undefined && hasOtherClaims(context, view, choice.side);
+  return { rolePlan, otherVolumesOn: isOther ? choice.side.node : undefined };
 }
 
 const refuse = (view: PairView, message: string): OverridePlan => ({ rolePlan: refuseOverride(view, message) });
 
-/** The claim that a request names belongs to a present side once it is reinstated. */
+/** Finds the replica that the request selects. The claim that it names belongs to a present side once that is reinstated. */
 function findChoice(
   context: GuestContext,
   view: PairView,
@@ -133,13 +128,13 @@ function planReinstatement(
   }
   // An engine that still has the displaced side's QEMU would run the VM in it.
   return hasLiveInstance(displaced) || hasLiveInstance(former)
-    ? { rolePlan, move: { retiredNode: node, actions: planInstanceEnd(displaced, message) } }
+    ? { rolePlan, move: { retiredNode: node, actions: planInstanceEnd(displaced.vmi, message) } }
     : { rolePlan, move: { retiredNode: node, moved: former }, otherVolumesOn: node };
 }
 
 type Exchange = { readonly former: PairSide; readonly displaced: PairSide };
 
-/** The owner stays if it can, so that the VM continues as before if the override is never applied. */
+/** Selects the side that gives way. The owner stays if it can, so that the VM continues if the override is never applied. */
 function chooseDisplacedSide({ observed }: GuestContext, view: PairView, { node }: PairSide): PairSide {
   const owner = findOwnerSide(view);
   const other = peerOf(view, owner);
@@ -155,7 +150,10 @@ function findReinstatementBlocker(view: PairView, former: PairSide): string | un
     : undefined;
 }
 
-/** Only the two nodes in the quorum's record may change it, so it is deleted. Without a record no replica boots or fails over. */
+/**
+ * Reinstates a replica on a third node. Only the two nodes in the quorum's record may change that record, so it is deleted.
+ * Without a record no replica boots or fails over.
+ */
 function planReplacement(
   { observed }: GuestContext,
   view: PairView,

@@ -44,7 +44,6 @@ function planLocation(vm: VirtualMachine, view: PairView): readonly Action[] {
  * server-side apply of the unchanged manifest would then conflict. The operator tolerates a reapplied manifest, so it gives those
  * fields up. It remains the manager of the fields that it has added, or an apply could remove them together with their parent.
  */
-
 export function planFieldRelease({
   observed: { virtualMachine },
   actions,

@@ -53,7 +53,7 @@ function findRestartingStrategy(observed: Observed, view: PairView, isNoted: boo
     : undefined;
 }
 
-/** A change of the operator's setting must not boot VMs that were shut down long before it. */
+/** Returns the VirtualMachine's run strategy, if that applies. A changed setting must not boot VMs that have long been off. */
 function readOwnStrategy(observed: Observed, view: PairView, isNoted: boolean): string | undefined {
   const vm = findAdoptedVm(observed);
   const isRecent = isNoted || !hasLasted(readPower(view).since, STABLE_SECONDS, observed);
@@ -75,7 +75,7 @@ function encodeNote(observed: Observed, cycle: number, before: RestartNote | und
   return { cycle, at: new Date(observed.nowMs).toISOString(), count: isRepeated ? before.count + 1 : 0 };
 }
 
-/** A VM on a node that is about to lose power was probably shut down for that reason. */
+/** Returns when the restart is due. A VM on a node that is about to lose power was probably shut down for that reason. */
 function findWait(observed: Observed, view: PairView, note: RestartNote): PendingRestart {
   const owner = findOwnerSide(view);
   if (isSideInMaintenance(owner)) {

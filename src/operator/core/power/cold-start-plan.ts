@@ -8,7 +8,14 @@
 import type { StalledReason } from "../../../api/conditions.ts";
 import type { PairPower } from "../../../api/power.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import { isCold, isLost, type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
+import {
+  isCold,
+  isLost,
+  type PairSide,
+  type PairView,
+  peerOf,
+  hasExaminedVolumes,
+} from "../../../cluster/core/guest/pair-view.ts";
 import {
   findOwnerSide,
   findRunningSide,
@@ -27,6 +34,7 @@ import { evaluateSideCopy, findBootingStandby } from "../../../cluster/core/gues
 import { adviseOverride } from "../../../cluster/core/sides/replica-choice.ts";
 import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
 import { isCheckingVolumes } from "./volume-check.ts";
+import type { ReplicaContent } from "../../../api/replica-content.ts";
 
 type ColdStartNote = GuestNotes["coldStart"];
 
@@ -72,7 +80,7 @@ const isBootingOnStandby = (context: GuestContext, view: PairView): boolean => {
 };
 
 /** True while the other replica is expected to start the VM in the owner's place. */
-export function isStartingOnPeer(context: GuestContext, view: PairView): boolean {
+function isStartingOnPeer(context: GuestContext, view: PairView): boolean {
   const next = planColdStart(context, view, view.pair.spec.power);
   if (next === undefined) {
     return isBootingOnStandby(context, view);
@@ -84,7 +92,7 @@ export function isStartingOnPeer(context: GuestContext, view: PairView): boolean
   );
 }
 
-/** An unknown copy may try, because the quorum refuses it if the VM has run since. */
+/** True if the side may have the data of the last stop. An unknown copy may try: the quorum refuses it if the VM has run since. */
 function mayHaveCleanStop(view: PairView, side: PairSide): boolean {
   const copy = evaluateSideCopy(view, side);
   if (copy !== "unknown") {
@@ -96,14 +104,14 @@ function mayHaveCleanStop(view: PairView, side: PairSide): boolean {
   return side.report?.content !== undefined || wasCandidate;
 }
 
-/** The quorum has given it permission, so the other replica would be refused. */
+/** True once the quorum has permitted this side's boot, so that the other replica would be refused. */
 const isBooting = ({ pair }: PairView, { report }: PairSide): boolean =>
   report?.state === "booting" && report.power?.cycle === pair.spec.power?.cycle;
 
 const isScheduled = (side: PairSide): boolean =>
   side.vmi?.status?.nodeName !== undefined && hasLiveInstance(side) && !isTerminating(side.vmi);
 
-/** A cordon does not affect a pod that has its node already. */
+/** Returns why the VM cannot start on this side. A cordon does not count once its pod is scheduled. */
 function findProblem(context: GuestContext, view: PairView, side: PairSide): string | undefined {
   const { observed } = context;
   const refusal = findSchedulerRefusal(observed, view, side);
@@ -150,7 +158,7 @@ export function adviseOnLostOwner(context: GuestContext, view: PairView): string
     : `${standby.node} boots the VM once the quorum confirms that its replica was in sync`;
 }
 
-/** Most causes are brief, especially after a node has booted. A VM that is not being started may still fail over. */
+/** True if a boot has taken too long. Most causes are brief, and a VM that is not being started may still fail over. */
 function isOverdue({ observed: { nowMs } }: GuestContext, view: PairView, owner: PairSide): boolean {
   const { coldStart } = view.notes;
   const hasLasted = (since: string | null | undefined, ms: number): boolean =>
@@ -169,3 +177,30 @@ function isOverdue({ observed: { nowMs } }: GuestContext, view: PairView, owner:
     changes.every((each) => hasLasted(each?.lastTransitionTime, LOSS_GRACE_MS))
   );
 }
+
+/** Stalls a VM whose owner's engine refuses to boot Empty or Inconsistent volumes, and names the replica to select instead. */
+export function findUnusableOwner(
+  context: GuestContext,
+  view: PairView,
+): { readonly reason: "VolumeLost"; readonly message: string } | undefined {
+  const { primary: owner } = view;
+  const content = owner && readRefusedContent(view, owner);
+  if (owner === undefined || content === undefined || isStartingOnPeer(context, view)) {
+    return undefined;
+  }
+  const cause = `its replica on ${owner.node} is ${content.state}${content.message === undefined ? "" : ` (${content.message})`}`;
+  const repair =
+    content.state === "Empty"
+      ? `. If the volume can be put back, do that and delete the VMI ${owner.vmiName.name}`
+      : "";
+  return {
+    reason: "VolumeLost",
+    message: `the VM does not boot, because ${cause}: ${adviseOverride(context, view, owner)}${repair}`,
+  };
+}
+
+/** An unknown copy has not been refused yet. */
+const readRefusedContent = (view: PairView, owner: PairSide): ReplicaContent | undefined =>
+  isCold(owner) && hasExaminedVolumes(owner) && evaluateSideCopy(view, owner) === "unusable"
+    ? owner.report?.content
+    : undefined;

@@ -48,7 +48,7 @@ export function readKubevirtRequest(observed: Observed, view: PairView): Kubevir
   return { action: isStopRequested(view) && isStarted(vm, own, before) ? "start" : undefined, seen };
 }
 
-/** While another replica stands in for the VirtualMachine's own, KubeVirt still accepts a stop if its VMI is stuck on a lost node. */
+/** Reads a stop while no replica is the VirtualMachine's own. KubeVirt still accepts one if its VMI is stuck on a lost node. */
 function readDisplacedRequest(vm: VirtualMachine, before: PairPower): KubevirtRequest {
   const [first] = listRequests(vm);
   const requested = first?.action === "Stop" && !hasStartRequest(vm) ? first.uid : undefined;
@@ -87,7 +87,7 @@ const isNewlyHalted = ({ spec, metadata }: VirtualMachine, before: PairPower): b
   ((before.state === "Running" && before.since !== undefined) ||
     restartsAutomatically(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION])));
 
-/** A change from Manual to Always is a reapplied manifest, and starts nothing. */
+/** True if a user has started the VirtualMachine. A change from Manual to Always is only a reapplied manifest. */
 function isStarted(vm: VirtualMachine, own: PairSide, { virtualMachine: before }: PairPower): boolean {
   return readRunStrategy(vm.spec) === "Manual"
     ? hasStartRequest(vm) || (before === "Idle" && hasLiveInstance(own))
@@ -102,6 +102,6 @@ function classify({ spec, status }: VirtualMachine, own: PairSide, view: PairVie
   return isStopRequested(view) && isManual && !hasLiveInstance(own) ? "Idle" : undefined;
 }
 
-/** KubeVirt recreates a VMI that is deleted before it has removed the request for it. */
+/** True until KubeVirt has removed its request for a start. It would recreate a VMI that is deleted before that. */
 export const isStartPending = ({ virtualMachine }: Observed, side: PairSide): boolean =>
   side.isVirtualMachine && virtualMachine !== undefined && listRequests(virtualMachine)[0]?.action === "Start";

@@ -1,6 +1,6 @@
 /**
- * Reset of a VM that fails its liveness probe. The operator makes the same request as a user, with a value that identifies the
- * failure, so that each failure resets the VM once.
+ * Liveness probes: the agents get the probe in a note, and the operator resets a VM that fails it. It makes the same request as a
+ * user, with a value that identifies the failure, so that each failure resets the VM once.
  */
 import { lastRequestAnnotations, POWER_ERROR_ANNOTATION, powerAnnotations } from "../../../api/requests.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
@@ -8,12 +8,18 @@ import { isSwitchingOver, type PairView } from "../../../cluster/core/guest/pair
 import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, isStopRequested } from "../../../cluster/core/guest/power-view.ts";
 import { hasPowerRequest } from "./power-state.ts";
+import { parseLivenessProbe, usesNetwork } from "../../../api/liveness-probe.ts";
+import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
+import { readPath } from "../../../lib/json-merge.ts";
+import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
+import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
+import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
 
 const REQUEST_PREFIX = "liveness-probe/";
 
 type Failure = { readonly request: string; readonly message: string };
 
-/** The agent discards failures for most of these states too, but its report may be older than the state. */
+/** True while a failed probe does not count. The agent discards most such failures too, but its report may be older. */
 function isInterrupted({ protectedVm }: Observed, view: PairView): boolean {
   const courier = findCourier(view);
   return (
@@ -66,4 +72,29 @@ export function planLivenessReset(observed: Observed, view: PairView): readonly 
   return annotations[POWER_ERROR_ANNOTATION] === undefined || wasRequested(restart)
     ? []
     : [request({ [restart]: failure.request, [forceStop]: "true" }, "restarted")];
+}
+
+/** The probe as the agents get it; see api/liveness-probe.ts. */
+export function planLivenessNote(
+  { launchers }: Observed,
+  { spec, virtualMachine }: GuestSource,
+  { sides }: PairView,
+): GuestNotes["liveness"] {
+  // The adoption has moved the probe into the patch that undoes it.
+  const livenessProbe =
+    spec["livenessProbe"] ??
+    (virtualMachine && readPath(readOriginalSpec(virtualMachine), "template", "spec", "livenessProbe"));
+  const { probe } = parseLivenessProbe({ ...spec, livenessProbe });
+  if (probe === undefined) {
+    return undefined;
+  }
+  // The address comes from the pod, because a guest agent can influence the one in the VMI's status.
+  const addresses = (usesNetwork(probe) ? sides : []).flatMap(({ node, vmi }) => {
+    const pod = launchers.find(
+      ({ metadata: { uid = "", labels } }) =>
+        vmi?.status?.activePods?.[uid] === node && labels?.[CREATED_BY_LABEL] === vmi.metadata.uid,
+    );
+    return pod?.status?.podIP === undefined ? [] : [[node, pod.status.podIP] as const];
+  });
+  return { probe, addresses: Object.fromEntries(addresses) };
 }

@@ -14,7 +14,7 @@
  * KubeVirt talks to the guest, so that its own view stays right and a shutdown uses the guest agent if there is one. The
  * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.
  */
-import type { PairPower, PowerStatus } from "../../../api/power.ts";
+import { type PairPower, type PowerStatus, stopCauses } from "../../../api/power.ts";
 import {
   encodeLastRequest,
   isRepeatedRequest,
@@ -38,7 +38,6 @@ import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts"
 import { checkRestart, type RestartCheck } from "../../../cluster/core/sides/start-check.ts";
 import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
 import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
-import { listPowerEvents, reportPower } from "./power-report.ts";
 import {
   hasLasted,
   findRunningSide,
@@ -48,20 +47,21 @@ import {
   isStopRequested,
   readPower,
   isStoppedBySpec,
+  isPoweredOff,
+  listPoweredSides,
 } from "../../../cluster/core/guest/power-view.ts";
 import { hasPowerRequest, type PowerInput, stepPower } from "./power-state.ts";
 import { type AutoRestart, planAutoRestart } from "./auto-restart.ts";
-import { isResetObsolete, planLivenessReset } from "./liveness-reset.ts";
+import { isResetObsolete, planLivenessReset, planLivenessNote } from "./liveness-reset.ts";
 import { planShutdownHold } from "./shutdown-hold.ts";
 import { type PairFacts, adoptRolePlan, type Hold, type Outcome } from "../operation.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { findSnapshotHold, describeDiskCopy } from "../../../cluster/core/guest/snapshot-needs.ts";
 import { findRollbackHold } from "../../../cluster/core/sides/edit-rollback.ts";
-import { findRequestedCheck, planCheckNote, planCheckEnd } from "./volume-check.ts";
+import { findRequestedCheck, planCheckNote, planCheckEnd, isCheckingVolumes } from "./volume-check.ts";
 import { refuseRoleRequests } from "../../../cluster/core/pair/pair-roles.ts";
 import { planColdStart } from "./cold-start-plan.ts";
 import { planStartAt } from "../../../cluster/core/pair/start-order.ts";
-import { planLivenessNote } from "../../../cluster/core/guest/liveness-note.ts";
 
 type PowerPlan = {
   /** The GuestPair's spec.power. */
@@ -89,7 +89,7 @@ type PowerLimits = Pick<PowerInput, "hold" | "startBlocker" | "checksVolumes">;
 
 type CheckedInput = PowerInput & { readonly check: RestartCheck };
 
-/** A restart or a hold stops the VM only once it is known to start again. */
+/** Reads the requests. A restart or another operation's stop is deferred until the VM is known to start again. */
 function readPowerInput(observed: Observed, view: PairView, { hold, ...limits }: PowerLimits): CheckedInput {
   const given = readKubevirtRequest(observed, view);
   const isAnnotated = hasPowerRequest(observed, powerAnnotations.restart);
@@ -221,13 +221,13 @@ export function decidePower(observed: Observed, view: PairView, limits: PowerLim
   };
 }
 
-/** `virtctl restart` has returned by now, so only an event can report why nothing happens. */
+/** Reports a refused `virtctl restart`. That command has returned by now, so only an event can say why nothing happens. */
 function listBlockedRestart(input: CheckedInput): readonly PlannedEvent[] {
   const message = input.request.action === "restart" ? explainRefusedRestart(input) : undefined;
   return message === undefined ? [] : [{ type: "Warning", reason: "PowerRefused", message }];
 }
 
-/** KubeVirt drops virtctl's request together with the VMI, which a switchover ends. So it becomes an annotation first. */
+/** Turns `virtctl restart` into an annotation before a switchover, because KubeVirt drops the request with the VMI. */
 function planRetainedRestart({ observed, request, check }: CheckedInput): readonly Action[] {
   const isAtRisk = request.action === "restart" && awaitsMove(check);
   const resultAnnotations = { [powerAnnotations.restart]: new Date(observed.nowMs).toISOString() };
@@ -250,7 +250,7 @@ type PausePlan = {
   readonly waitsFor?: string;
 };
 
-/** A pause by virtctl or by an export is lifted only on request. */
+/** Pauses or resumes the VM as its spec says. A pause by virtctl or by an export is lifted only on request. */
 function planPause({ observed, view }: PowerInput): PausePlan {
   const side = findRunningSide(view);
   if (observed.protectedVm.spec.runState === "Paused") {
@@ -293,7 +293,7 @@ function planRepeated({ protectedVm: { metadata } }: Observed): readonly PowerSt
     });
 }
 
-/** A start that is not refused here is completed by pair-roles.ts. */
+/** Refuses or closes requests for a start or restart. pair-roles.ts completes a start that is not refused here. */
 function planStartRequests(input: CheckedInput): readonly PowerStep[] {
   const { observed, view, request } = input;
   const requests = START_REQUESTS.filter((each) => hasPowerRequest(observed, each));
@@ -314,34 +314,31 @@ function planStartRequests(input: CheckedInput): readonly PowerStep[] {
 }
 
 function planReset({ observed, view }: PowerInput, isStopping: boolean): readonly PowerStep[] {
-  const side = findRunningSide(view);
-  if (!hasPowerRequest(observed, powerAnnotations.reset) || view.isInTransition) {
+  const [side, { reset }] = [findRunningSide(view), powerAnnotations];
+  if (!hasPowerRequest(observed, reset) || view.isInTransition) {
     return [];
   }
   if (isResetObsolete(observed, view)) {
-    return [clear(powerAnnotations.reset)];
+    return [clear(reset)];
   }
   if (side === undefined || isStopping) {
-    return [refuse(powerAnnotations.reset, "only a running VM can be reset")];
+    return [refuse(reset, "only a running VM can be reset")];
   }
   // QEMU would return to its state before the first boot, which an engine takes for a QEMU without a guest.
-  return isPaused(side) || observed.protectedVm.spec.runState === "Paused"
-    ? [refuse(powerAnnotations.reset, "a paused VM cannot be reset: resume it first")]
-    : planResetCall(observed, side);
-}
-
-function planResetCall(observed: Observed, { vmiName, report }: PairSide): readonly PowerStep[] {
+  if (isPaused(side) || observed.protectedVm.spec.runState === "Paused") {
+    return [refuse(reset, "a paused VM cannot be reset: resume it first")];
+  }
   const since = new Date(observed.nowMs).toISOString();
-  const current: DelayedReset = { since, vmiName: vmiName.name, resetsCount: report?.resetsCount ?? 0 };
+  const current: DelayedReset = { since, vmiName: side.vmiName.name, resetsCount: side.report?.resetsCount ?? 0 };
   const delayed = findDelayedReset(observed.protectedVm.metadata.annotations);
   if (delayed === undefined) {
-    return [{ action: { tag: "commandInstance", name: vmiName, verb: "reset", delayed: current } }];
+    return [{ action: { tag: "commandInstance", name: side.vmiName, verb: "reset", delayed: current } }];
   }
   if (current.vmiName === delayed.vmiName && current.resetsCount > delayed.resetsCount) {
-    return [{ ...clear(powerAnnotations.reset), event: RESET_EVENT }];
+    return [{ ...clear(reset), event: RESET_EVENT }];
   }
   const message = `no reset was seen within ${RESET_DELAY_SECONDS_MAX} s; if the VM hangs, use kubectl twinrun restart --force`;
-  return hasLasted(delayed.since, RESET_DELAY_SECONDS_MAX, observed) ? [refuse(powerAnnotations.reset, message)] : [];
+  return hasLasted(delayed.since, RESET_DELAY_SECONDS_MAX, observed) ? [refuse(reset, message)] : [];
 }
 
 const explainResetWait = ({ protectedVm }: Observed): string | undefined =>
@@ -391,3 +388,82 @@ function mayDelete({ observed, view }: PowerInput, side: PairSide, { since, stop
 
 const planDelete = ({ guest }: Observed, { vmi }: PairSide, reason: string): readonly Action[] =>
   vmi === undefined || isTerminating(vmi) || isUnmanagedVmi(vmi, guest) ? [] : [deleteInstance(vmi, reason)];
+
+/** Completes "the VM is stopped". */
+function formatCause({ observed, hold }: PowerInput, { stoppedBy }: PairPower): string {
+  if (hold !== undefined) {
+    return hold;
+  }
+  if (stoppedBy !== undefined) {
+    return stoppedBy === "GuestOS" ? stopCauses.guestOs : stopCauses.virtualMachine;
+  }
+  return isStoppedBySpec(observed) ? "because spec.runState is Stopped" : "for a restart";
+}
+
+/** `until` is that of a site shutdown which holds the VM. */
+function reportPower(input: PowerInput, power: PairPower, until: string | undefined): PowerStatus | undefined {
+  const { state, since, gracePeriodSeconds } = power;
+  if (state === "Running" && input.checksVolumes === true) {
+    return { phase: "Stopped", message: "the VM is stopped, and its disks are being checked" };
+  }
+  if (state === "Running") {
+    return since === undefined ? undefined : { phase: "Starting", message: "the VM is starting" };
+  }
+  const cause = formatCause(input, power);
+  if (!isPoweredOff(input.view)) {
+    const message = `the VM is being stopped ${cause}${formatWait(input, power)}`;
+    return { phase: "Stopping", message, ...omitUndefined({ gracePeriodSeconds, until }) };
+  }
+  return {
+    phase: "Stopped",
+    message: `the VM is stopped ${cause}${formatNextStart(input)}`,
+    ...omitUndefined({ until }),
+  };
+}
+
+function formatNextStart({ observed, hold, autoRestart }: PowerInput): string {
+  const { name, namespace = "" } = observed.protectedVm.metadata;
+  if (hold !== undefined || autoRestart?.isDue === true) {
+    return "";
+  }
+  return autoRestart === undefined
+    ? `; to start it: kubectl twinrun start ${name} -n ${namespace}`
+    : `; it starts again ${autoRestart.when}`;
+}
+
+/** A current agent confirms a request well within this time. */
+const CONFIRMATION_SECONDS = 10;
+
+function formatWait({ view, observed }: PowerInput, { state, since, gracePeriodSeconds = 0 }: PairPower): string {
+  if (state === "Off") {
+    const down = listPoweredSides(view).find(isSideDown);
+    return down === undefined ? "" : `; ${down.node} is unavailable and has not confirmed the stop`;
+  }
+  const report = findRunningSide(view)?.report;
+  return hasLasted(since, CONFIRMATION_SECONDS, observed) && report !== undefined && report.power === undefined
+    ? `; waiting for the agent on ${report.node}, which has to be of the operator's release`
+    : `; its guest OS has ${gracePeriodSeconds} s to shut down`;
+}
+
+function listPowerEvents(input: PowerInput, power: PairPower): readonly PlannedEvent[] {
+  const { observed, view, request } = input;
+  const before = readPower(view).state;
+  const events: PlannedEvent[] = [];
+  if (before === "Running" && power.state !== "Running" && !isCheckingVolumes(view)) {
+    // Nobody may have intended a shutdown from inside: a kernel panic can end in one.
+    const type = power.stoppedBy === "GuestOS" ? "Warning" : "Normal";
+    events.push({ type, reason: "Stopping", message: `the VM is being stopped ${formatCause(input, power)}` });
+  }
+  if (before !== "Off" && power.state === "Off" && findRunningSide(view) !== undefined) {
+    events.push({
+      type: "Warning",
+      reason: "PoweredOff",
+      message: "the VM is powered off before its guest OS has shut down",
+    });
+  }
+  if (request.action === "start" && isStoppedBySpec(observed)) {
+    const message = "the VirtualMachine cannot start the VM while spec.runState is Stopped: use kubectl twinrun start";
+    events.push({ type: "Warning", reason: "PowerRefused", message });
+  }
+  return events;
+}

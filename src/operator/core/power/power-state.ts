@@ -78,7 +78,10 @@ const isRestartRequested = ({ observed, request, startBlocker, isDeferred }: Pow
   !isDeferred &&
   (request.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart));
 
-/** A user's stop gives way to a restore and to a check of the volumes, which need a pod but do not run the VM. */
+/**
+ * True if the VM has to be off. A user's stop gives way to a restore and to a check of the volumes, which need a pod but do not
+ * run the VM.
+ */
 function needsStop(input: PowerInput, stoppedBy: PairPower["stoppedBy"]): boolean {
   const { observed, view, hold, checksVolumes = false } = input;
   const isStopped = stoppedBy !== undefined || isStoppedBySpec(observed);
@@ -89,7 +92,7 @@ function needsStop(input: PowerInput, stoppedBy: PairPower["stoppedBy"]): boolea
   return hold !== undefined || (!needsPod && (isStopped || isRestartRequested(input)));
 }
 
-/** With runState Stopped the spec takes over, so that a change to Running starts the VM. */
+/** Returns who has stopped the VM. With runState Stopped that is nobody, so that a change to Running starts the VM. */
 function decideStoppedBy(input: PowerInput): PairPower["stoppedBy"] {
   const { observed, view, request } = input;
   if (isStoppedBySpec(observed)) {
@@ -99,16 +102,17 @@ function decideStoppedBy(input: PowerInput): PairPower["stoppedBy"] {
     return "VirtualMachine";
   }
   const isStarted = request.action === "start" || hasPowerRequest(observed, requestAnnotations.start);
-  if (isStarted || isRestartRequested(input) || startsByItself(input)) {
+  const startsByItself = input.isStoppedForSite === true || input.autoRestart?.isDue === true;
+  if (isStarted || startsByItself || isRestartRequested(input)) {
     return undefined;
   }
   return hasShutItselfDown(view) ? "GuestOS" : readPower(view).stoppedBy;
 }
 
-const startsByItself = ({ autoRestart, isStoppedForSite = false }: PowerInput): boolean =>
-  isStoppedForSite || autoRestart?.isDue === true;
-
-/** A guest OS that was shut down with its node has to boot with it. The kubelet marks the node as not Ready beforehand. */
+/**
+ * True if the guest OS has shut down on its own. One that was shut down with its node has to boot with it; the kubelet marks the
+ * node as not Ready beforehand.
+ */
 export function hasShutItselfDown(view: PairView): boolean {
   const { state, cycle } = readPower(view);
   const owner = findOwnerSide(view);
@@ -134,7 +138,7 @@ function decideState(input: PowerInput, isHeld: boolean): PairPower["state"] {
   return hasNoGuest(view) || isGraceOver(input) ? "Off" : "ShuttingDown";
 }
 
-/** A missing primary proves nothing: its engine may be restarting, or the standby taking over. */
+/** True if no guest OS is left to shut down. A missing primary proves nothing: an engine may be restarting, or taking over. */
 const hasNoGuest = (view: PairView): boolean =>
   view.isNew || view.hasShutDown || isCheckingVolumes(view) || isAboutToBoot(view) || !view.sides.some(hasLiveInstance);
 
@@ -151,7 +155,7 @@ function isAboutToBoot(view: PairView): boolean {
   );
 }
 
-/** The time counts from the request to the guest OS, so that a slow operator or agent does not shorten it. */
+/** True if the VM may be powered off. The time counts from the request to the guest OS, so a slow agent does not shorten it. */
 function isGraceOver({ observed, view }: PowerInput): boolean {
   const { state, since } = readPower(view);
   const seconds = findGraceSeconds(view);

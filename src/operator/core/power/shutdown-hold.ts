@@ -67,7 +67,7 @@ function refuseMalformed(): ShutdownHold {
   return { outcomes: [{ action, event: { type: "Warning", reason: "PowerRefused", message } }] };
 }
 
-/** The operator may have recorded the guest OS's shutdown while the request was on its way. */
+/** True if the guest OS has shut down since the request. The operator may have recorded that before it saw the request. */
 function hasShutDownSince({ observed, view }: HoldInput, { at, until }: ShutdownRequest): boolean {
   const { stoppedBy, since = "" } = readPower(view);
   const isRecent = Date.parse(since) > Date.parse(at) && Date.parse(since) < Date.parse(until);
@@ -77,7 +77,7 @@ function hasShutDownSince({ observed, view }: HoldInput, { at, until }: Shutdown
   );
 }
 
-/** Such a VM needs no hold, and its status must not promise a start. */
+/** True if the VM would not start again anyway. It needs no hold, and its status must not promise a start. */
 const staysOff = ({ observed, view, autoRestart }: HoldInput): boolean =>
   isStoppedBySpec(observed) || (readPower(view).stoppedBy !== undefined && autoRestart === undefined);
 

@@ -69,7 +69,10 @@ export function findRequestedCheck(observed: Observed, view: PairView): VolumeCh
   return note === undefined && state === "Off" ? request : undefined;
 }
 
-/** An owner that takes part in a check gives its standby up, which then could not start the VM. */
+/**
+ * True if the replica on `node` can be checked. For a standby the owner must be down: one that takes part in a check gives its
+ * standby up, which then could not start the VM.
+ */
 function isCheckable(observed: Observed, view: PairView, node: string): boolean {
   const [side, owner] = [view.sides.find((each) => each.node === node), findOwnerSide(view)];
   const isStopped = readPower(view).stoppedBy !== undefined || isStoppedBySpec(observed);
@@ -109,14 +112,14 @@ export function planCheckNote(
   return isBeginning && staysStopped ? { request, cycle: power.cycle } : undefined;
 }
 
-/** A report with one of these roles comes from an engine that runs. */
+/** Returns the result of this cycle's check. Only a report with the role primary or standby comes from an engine that runs. */
 function readInspection({ nowMs }: Observed, view: PairView, side: PairSide): VolumeCheckNote["state"] {
   const { role = "", power, content } = side.report ?? {};
   const isOfThisCheck = ["primary", "standby"].includes(role) && power?.cycle === readPower(view).cycle;
   return isOfThisCheck && (content?.isChecked ?? hasSettled(side, nowMs)) ? content?.state : undefined;
 }
 
-/** A standby of release 0.4.0 inspects its volumes when it gets its QEMU, but does not report when it is done. */
+/** True once a standby of release 0.4.0 has had time to inspect its volumes. It does not report when it is done. */
 const hasSettled = (side: PairSide, nowMs: number): boolean =>
   side.report?.role === "standby" &&
   side.report.trouble === undefined &&

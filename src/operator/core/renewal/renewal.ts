@@ -10,7 +10,7 @@ import { type PairView, peerOf, isSideInMaintenance } from "../../../cluster/cor
 import { type Observed, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { summarizePair } from "../../../cluster/core/objects/pair-summary.ts";
 import { findUnmetVerification } from "../../../cluster/core/objects/switchover-preconditions.ts";
-import { areAgentsUpgrading, findPodNetworkBlocker } from "../move/volume-move.ts";
+import { areAgentsUpgrading, findPodNetworkBlocker, listGroupMembers } from "../move/volume-move.ts";
 import type { WorkRequest, PairFacts, Outcome } from "../operation.ts";
 import { findTrialFailure, findOutdatedPart } from "./successor-trial.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -120,10 +120,7 @@ function haveSameLauncher({ sides }: PairView): boolean {
 
 /** Names a VM of the group whose standby is outdated. It would follow a switchover, and might be left without a standby. */
 function findUnrenewedMember(observed: Observed): string | undefined {
-  const { group } = observed.protectedVm.spec.failover;
-  const members =
-    group === undefined ? [] : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
-  const unrenewed = members.find(({ pair }) => {
+  const unrenewed = listGroupMembers(observed).find(({ pair }) => {
     const primary = pair && summarizePair(pair).primary;
     const standby = primary === undefined ? undefined : pair?.spec?.sides?.find(({ node }) => node !== primary);
     return standby !== undefined && findOutdatedPart(observed, observed.findVmi(standby.vmi)) === "launcher";

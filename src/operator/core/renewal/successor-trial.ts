@@ -124,7 +124,7 @@ const beginTrial = ({ observed, identity }: GuestContext, { node, vmi }: PairSid
   pods: [],
 });
 
-/** A VMI that is left from an earlier trial, or is outdated itself, proves nothing. */
+/** False for a VMI that is left from an earlier trial, or is outdated itself, because it proves nothing. */
 const isUsable = (observed: Observed, vmi: Vmi, { standby }: TrialNote): boolean =>
   !isTerminating(vmi) &&
   vmi.metadata.labels?.[TRIAL_LABEL] === standby &&

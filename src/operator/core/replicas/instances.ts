@@ -5,7 +5,7 @@ import {
   type PairSide,
   isCurrentStandbyInSync,
 } from "../../../cluster/core/guest/pair-view.ts";
-import { deleteInstance, type Action } from "../../../cluster/core/guest/plan-types.ts";
+import { deleteInstance, type Action, planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
 import { isTerminating, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { GuestContext, Replacement } from "../../../cluster/core/pair/pair-spec.ts";
 import {
@@ -21,9 +21,8 @@ import type { PairFacts, Outcome, Findings } from "../operation.ts";
 import { hasLeftOwnVolumes } from "../deletion/claim-handover.ts";
 import { planMetadataRepair } from "../../../cluster/core/sides/object-labels.ts";
 import { planDrainCancelled } from "../../../cluster/core/sides/cancelled-drain.ts";
-import { adviseOnLostOwner, findBlockedStart } from "../power/cold-start-plan.ts";
+import { adviseOnLostOwner, findBlockedStart, findUnusableOwner } from "../power/cold-start-plan.ts";
 import { findIsolatedSide, findMissingNode, findUnschedulableSide } from "../move/side-replacement.ts";
-import { findUnusableOwner } from "../power/unusable-owner.ts";
 import { findReleaseCommand } from "../../../cluster/core/sides/override-loser.ts";
 import { planSideInstance } from "../../../cluster/core/sides/side-instance.ts";
 import { readRunStrategy } from "../../../cluster/core/guest/run-strategy.ts";
@@ -141,11 +140,8 @@ export const deleteUnusedVmi = (vmi: Vmi): Action =>
 function planRestart(context: GuestContext, view: PairView, unmanagedVmi: Vmi): SidePlan {
   const preparation = planAdoption(context, view);
   if (view.notes.running !== undefined) {
-    const deletions = isTerminating(unmanagedVmi)
-      ? []
-      : [deleteInstance(unmanagedVmi, "the VM has migrated to its other replica")];
     return {
-      actions: [...preparation, ...deletions],
+      actions: [...preparation, ...planInstanceEnd(unmanagedVmi, "the VM has migrated to its other replica")],
       waitsFor: `the end of ${unmanagedVmi.metadata.name}, which the VM has left`,
     };
   }

@@ -2,7 +2,7 @@
 import { type PairFacts, type Outcome, adoptRolePlan, type PairPass } from "../operation.ts";
 import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import { planRebootNote } from "../../../cluster/core/pair/failed-switchovers.ts";
-import { planTakeoverNote } from "../../../cluster/core/guest/takeover-note.ts";
+import { planTakeoverNote } from "./thaw.ts";
 import { awaitsResume } from "../../../cluster/core/objects/vm-identity.ts";
 import { planMachineNotes } from "../../../cluster/core/guest/machine-pinning.ts";
 import { planFetchNotes, planCopiedToOrigin } from "../../../cluster/core/guest/fetch-notes.ts";

@@ -10,7 +10,7 @@ import { findGenerationConflict } from "../../../cluster/core/guest/replica-conf
 import { findIdentityConflict } from "../restore/restore.ts";
 import { findUnlistedOwner } from "../restore/outdated-objects.ts";
 import { adviseNewerReplica } from "../../../cluster/core/sides/replica-choice.ts";
-import { findUnusableOwner } from "../power/unusable-owner.ts";
+import { findUnusableOwner } from "../power/cold-start-plan.ts";
 import { findNetworkProblem, reportConnections } from "../../../cluster/core/guest/guest-networks.ts";
 import { findExpansionProblem } from "../../../cluster/core/guest/guest-presets.ts";
 import { listUnknownContentNodes } from "../status/replica-status.ts";

@@ -9,10 +9,10 @@
  * the API server.
  */
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { planTakeoverNote } from "../../../cluster/core/guest/takeover-note.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import type { PairFacts, Outcome } from "../operation.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 
 /** KubeVirt polls the guest agent every few seconds, and may reach the API server later than the operator does. */
 const THAW_WITHIN_MS = 120_000;
@@ -34,4 +34,18 @@ export function planThaw({ context, view }: ThawFacts): Required<Pick<Outcome, "
 function isJustTakenOver(view: PairView, nowMs: number): boolean {
   const note = planTakeoverNote(view, nowMs);
   return note !== undefined && elapsedSince(Date.parse(note.seenAt), nowMs) <= THAW_WITHIN_MS;
+}
+
+/**
+ * Time at which an operator first saw the last takeover. This can be much later, because the failed node may have
+ * hosted the operator.
+ */
+export function planTakeoverNote({ primary, notes }: PairView, nowMs: number): GuestNotes["takeover"] {
+  const last = primary?.report?.lastTakeover;
+  const { takeover: recorded, inSyncTerm = 0 } = notes;
+  if (last === undefined || last.term <= (recorded?.term ?? 0)) {
+    return recorded;
+  }
+  // If an operator of a release without this note has seen the guest protected since, the takeover is not new.
+  return { term: last.term, seenAt: inSyncTerm >= last.term ? last.at : new Date(nowMs).toISOString() };
 }

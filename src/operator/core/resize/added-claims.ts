@@ -6,14 +6,13 @@ import { type GuestSource, listWritableVolumes } from "../../../cluster/core/gue
 import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import { encodeGuestMetadata } from "../../../cluster/core/guest/replica-template.ts";
-import { buildResizedSpec } from "../../../cluster/core/guest/resized-spec.ts";
+import { buildResizedSpec, listAttachedClaims } from "../../../cluster/core/guest/resized-spec.ts";
 import { type Claim, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readHardware, readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
 import { claimBytesFor, encodeMebibytes } from "../../../cluster/core/objects/volume-overhead.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { findOwnerSide } from "../../../cluster/core/guest/power-view.ts";
 import { listSideVolumes, type SideVolume } from "../../../cluster/core/guest/side-volumes.ts";
-import { listAttachedClaims } from "../../../cluster/core/guest/claim-overrides.ts";
 
 /** On the claim of an added disk: the guest for which it was created. */
 const ADDED_ANNOTATION = "twinrun.dev/added-for";

@@ -8,7 +8,13 @@ import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isPoweredOff } from "../../../cluster/core/guest/power-view.ts";
-import { readAppliedOverrides } from "../../../cluster/core/guest/resized-spec.ts";
+import {
+  readAppliedHardware,
+  type AttachedClaim,
+  findResizedDisk,
+  listAddedClaims,
+  listAttachedClaims,
+} from "../../../cluster/core/guest/resized-spec.ts";
 import { findAttachConflict } from "../../../cluster/core/guest/claim-users.ts";
 import { readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
 import { type Claim, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -19,12 +25,6 @@ import { findMoveProblem, findStartProblem } from "../../../cluster/core/sides/s
 import { findStoredVolume } from "../../../cluster/core/sides/stored-volumes.ts";
 import { isReplicaVolume, planDiskVolume } from "../../../cluster/core/sides/volumes.ts";
 import type { ClaimPlan } from "./added-claims.ts";
-import {
-  type AttachedClaim,
-  findResizedDisk,
-  listAddedClaims,
-  listAttachedClaims,
-} from "../../../cluster/core/guest/claim-overrides.ts";
 import { findClaimHolder, findMissingData } from "../../../cluster/core/pair/claim-holder.ts";
 
 /** On the volume that receives the copy of an attached claim: that claim's uid. */
@@ -32,7 +32,7 @@ const COPY_ANNOTATION = "twinrun.dev/copy-of";
 
 /** Finds a request that would give an existing disk other data. The other replica would retain its copy of the old. */
 export function findChangedClaim(observed: Observed): string | undefined {
-  const [applied, requested] = [readAppliedOverrides(observed), observed.protectedVm.spec.hardware];
+  const [applied, requested] = [readAppliedHardware(observed), observed.protectedVm.spec.hardware];
   const named = [applied, requested].flatMap((each) => listAttachedClaims(each));
   const changed = named.find(({ disk, claim, isCdrom }) => {
     const [before, after] = [applied, requested].map((each) => findResizedDisk(observed, each, disk));
@@ -48,7 +48,7 @@ export function findChangedClaim(observed: Observed): string | undefined {
 
 export function planAttachedClaims(context: GuestContext, view: PairView, next: GuestSource): ClaimPlan {
   const { observed, identity } = context;
-  const added = listAddedClaims(observed, readAppliedOverrides(observed), observed.protectedVm.spec.hardware);
+  const added = listAddedClaims(observed, readAppliedHardware(observed), observed.protectedVm.spec.hardware);
   const holder = findClaimHolder(observed, view);
   const side = { ...(view.sides.find(({ node }) => node !== holder.node) ?? holder), heldClaims: undefined };
   const plans = added.map((attached): ClaimPlan => {
@@ -114,7 +114,7 @@ function findUnfitHolder(
     : `${unreachable}, but the replica on ${node} has to use it; create it there, as with import --nodes ${node}`;
 }
 
-/** The other side's volume is overwritten, so it must have nothing but an earlier copy of the same claim. */
+/** Finds data that the copy would overwrite. The other side's volume may have only an earlier copy of the same claim. */
 function findTakenName(
   observed: Observed,
   { notes }: PairView,
@@ -131,7 +131,10 @@ function findTakenName(
         `(${formatReleaseCommand(observed.protectedVm.metadata, [taken])})`;
 }
 
-/** A running VM switches over before it stops (start-check.ts). After a clean stop, either side can start it. */
+/**
+ * Returns why the VM cannot boot on the holder. A running VM switches over before it stops (start-check.ts). After a clean stop,
+ * either side can start it.
+ */
 function findBootProblem(context: GuestContext, view: PairView, holder: PairSide): string | undefined {
   const { observed } = context;
   const owner = findOwnerSide(view);

@@ -74,7 +74,7 @@ type DiskPlan = {
 const findReport = ({ report }: PairSide, id: string): PairReport["disks"][number] | undefined =>
   report?.disks.find((disk) => disk.id === id);
 
-/** A stopped VM reports no sizes. */
+/** Returns the disk's size as reported, or from the status, because a stopped VM reports none. */
 export const readDiskBytes = (
   { observed: { previous } }: GuestContext,
   { primary }: PairView,
@@ -186,7 +186,7 @@ function decideExpandedBytes(disk: Disk, noted: number, specified: number): numb
 const findOutgrownBytes = ({ claims, bytes }: Disk): number =>
   claims.some((claim) => modeOf(claim) === "Block" && capacityOf(claim) > 0 && capacityOf(claim) < bytes) ? bytes : 0;
 
-/** Kubernetes accepts a lower request only if it is still above the claim's capacity. */
+/** Lowers a claim's excessive request. Kubernetes accepts that only if it stays above the claim's capacity. */
 function planLowering(disk: Disk, requested: number, plan: DiskPlan): DiskPlan {
   const highestFor = (claim: DiskClaim): number =>
     Math.max(claimBytesFor(requested, modeOf(claim)), capacityOf(claim) + MIB);
@@ -235,7 +235,7 @@ function planDisk(disk: Disk, requested: number): DiskPlan {
   return findFullFileSystem(disk) ?? planExpansion(disk, requested) ?? { isReady: true, waitsFor };
 }
 
-/** No larger claim helps there. The engines retain the size, so the disk grows once there is space. */
+/** Reports a full file system, where no larger claim helps. The engines retain the size, and grow the disk once there is space. */
 function findFullFileSystem({ claims, sizedClaims, shortage }: Disk): DiskPlan | undefined {
   const isUnsizedShort = claims.some((claim) => claim.side.node === shortage?.node && !sizedClaims.includes(claim));
   return shortage !== undefined && isUnsizedShort

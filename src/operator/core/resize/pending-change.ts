@@ -8,9 +8,9 @@ import { findNetworkChangeRefusal } from "../../../cluster/core/guest/guest-netw
 import { type GuestSource, listWritableVolumes, readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { buildResizedSpec, readAppliedOverrides } from "../../../cluster/core/guest/resized-spec.ts";
+import { buildResizedSpec, readAppliedHardware } from "../../../cluster/core/guest/resized-spec.ts";
 import { readMemorySize } from "../../../cluster/core/objects/guest-size.ts";
-import { listHardwareChanges } from "../../../cluster/core/objects/hardware-overrides.ts";
+import { listHardwareChanges } from "../../../cluster/core/objects/hardware-changes.ts";
 import { expandSpec, hasPresets, pinPresets } from "../../../cluster/core/objects/spec-expansion.ts";
 import { formatBlockers, listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { readHardware, readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
@@ -31,7 +31,7 @@ export type PendingChange = {
 };
 
 function listChanges(observed: Observed): readonly string[] {
-  const [applied, requested] = [readAppliedOverrides(observed), observed.protectedVm.spec.hardware];
+  const [applied, requested] = [readAppliedHardware(observed), observed.protectedVm.spec.hardware];
   return isSameJson(applied, requested)
     ? []
     : listHardwareChanges(buildResizedSpec(observed, applied), buildResizedSpec(observed, requested));
@@ -126,7 +126,7 @@ function findBlocker({ observed, source }: GuestContext, next: GuestSource): str
   );
 }
 
-/** The VM boots with the new hardware only if both replicas can be scheduled. */
+/** Finds a node that cannot schedule the new hardware. The VM boots with that only if both replicas fit. */
 function findUnfitNode(observed: Observed, view: PairView, next: GuestSource): string | undefined {
   const [[first, second], context] = [view.sides, { observed, source: next }];
   const mismatch = findSideMismatch(context, first) ?? findSideMismatch(context, second, first);

@@ -9,11 +9,10 @@
 import type { HardwareStatus } from "../../../api/hardware-spec.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
-import { listAttachedClaims } from "../../../cluster/core/guest/claim-overrides.ts";
+import { listAttachedClaims, buildResizedSpec, planVmRewrite } from "../../../cluster/core/guest/resized-spec.ts";
 import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { buildResizedSpec, planVmRewrite } from "../../../cluster/core/guest/resized-spec.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readHardware, readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -38,7 +37,7 @@ function readInput(context: GuestContext, view: PairView): RestartInput {
   return { observed, view, note, pending: { ...pending, problem }, hasPlannedEdit };
 }
 
-/** An adopted VirtualMachine may have been edited by someone who knows nothing of `restartAt`. */
+/** True if an edited template waits for `restartAt`. The editor of an adopted VirtualMachine may not know of that field. */
 const isEditPlanned = ({ observed, source, pendingEdit }: GuestContext, view: PairView, note: ResizeNote): boolean =>
   pendingEdit !== undefined &&
   source.virtualMachine === undefined &&
@@ -77,7 +76,7 @@ function listActions({ observed, view, note, pending }: RestartInput, growth: Gr
   return note.step === undefined || isPoweredOff(view) ? [...growth.actions, ...pending.actions] : [];
 }
 
-/** A resize that is still open takes precedence, because commands wait for its phase. */
+/** Reports the rollback of an edited template, unless a resize is still open: commands wait for the phase of that. */
 function reportFailedEdit(
   { pin = {} }: GuestContext,
   { note, pending }: RestartInput,

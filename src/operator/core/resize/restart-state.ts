@@ -84,7 +84,7 @@ const needsRestart = ({ pending, hasPlannedEdit }: RestartInput): boolean =>
 
 const canApply = (input: RestartInput): boolean => needsRestart(input) && isUnblocked(input);
 
-/** A replica on an unavailable node could come back with the old hardware. */
+/** True if nothing keeps the restart waiting. A replica on an unavailable node could come back with the old hardware. */
 const isUnblocked = ({ observed, view, pending }: RestartInput): boolean =>
   pending.problem === undefined &&
   pending.actions.length === 0 &&
@@ -105,11 +105,11 @@ function stepIdle(input: RestartInput): ResizeNote {
   return needsRestart(input) ? { ...note, failed: undefined } : { ...note, ...used };
 }
 
-/** A VM that has never started may be too large for that. */
+/** True if the VM is stopped anyway, or its restart is due. One that has never started needs no standby: it may be too large. */
 const mayStop = (view: PairView, isDue: boolean): boolean =>
   isStopRequested(view) || (isDue && (view.isRedundant || view.isNew));
 
-/** The stop waits for a switchover. If it has to be given up, `restartAt` is still unused. */
+/** Waits for the switchover before the stop. If the stop has to be given up, `restartAt` is still unused. */
 function awaitStop(input: RestartInput): ResizeNote {
   const unused = { ...finish(input.note), restartedAt: undefined };
   return canApply(input) && findRestartDelayMs(input.observed, unused) !== undefined ? input.note : unused;
@@ -130,10 +130,10 @@ function stepStopping(input: RestartInput): ResizeNote {
   return isBrief ? note : finish(note);
 }
 
-/** Until then a restore waits for a pod, which it may get only after a rollback. */
+/** True while a restore writes to the disks. Before that it waits for a pod, which it may get only after a rollback. */
 const isCopyingDisks = ({ report }: PairSide): boolean => report?.snapshots?.task?.step === "Disks";
 
-/** The previous hardware would not start either. */
+/** True if the owner's node or the quorum prevents the start, so that the previous hardware would not start either. */
 function isOwnerBlocked(view: PairView): boolean {
   const { state, report } = findOwnerSide(view);
   return state.blocker !== undefined || findQuorumFailure(report) !== undefined;
@@ -154,7 +154,7 @@ function stepStarting(input: RestartInput): ResizeNote {
   return note.since === undefined ? enter(input, "Starting") : checkTimeout(input, errors[0]);
 }
 
-/** Nothing starts without an operator, so that time does not count. */
+/** Returns the time in this step. Nothing starts without an operator, so the time without one does not count. */
 const elapsedMs = ({ observed: { nowMs, leadingSinceMs = 0 }, note }: RestartInput): number =>
   elapsedSince(Math.max(Date.parse(note.since ?? ""), leadingSinceMs), nowMs);
 

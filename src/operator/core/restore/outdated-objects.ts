@@ -81,7 +81,7 @@ export function findUnlistedPrimary({ vmis, protectedVm: { metadata } }: Observe
   );
 }
 
-/** The VM has moved to another node since the backup, so both replicas wait for a primary that has no engine. */
+/** Stalls a VM that has moved to a third node since the backup: both replicas wait for a primary that has no engine. */
 export function findUnlistedOwner({ primary, sides, term }: PairView): Findings["stalled"] {
   const owner = sides.find(({ report }) => report?.term === term)?.report?.primaryNode;
   if (primary !== undefined || owner === undefined || sides.some(({ node }) => node === owner)) {

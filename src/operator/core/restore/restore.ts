@@ -122,7 +122,7 @@ function looksRestored(observed: Observed): boolean {
   return isAdoptedByOther || hasRestoredFinalizer(observed);
 }
 
-/** Earlier releases wrote no id. But the operator writes a status before it adds the finalizer, and a restore drops the status. */
+/** Recognizes a backup of a release that wrote no id: the operator writes a status before the finalizer, and a restore drops it. */
 function hasRestoredFinalizer(observed: Observed): boolean {
   const { finalizers = [], annotations = {} } = observed.protectedVm.metadata;
   const cameWithoutStatus = observed.previous?.guest === undefined || wasStalled(observed, "RestoreIncomplete");
@@ -160,7 +160,7 @@ export function findIdentityConflict(observed: Observed): RestoreStall | undefin
       );
 }
 
-/** A VM that has left its VirtualMachine's volumes has no replica of that name. */
+/** True if the pair is that of this VirtualMachine. A VM that has left its VirtualMachine's volumes has no replica of that name. */
 function isSameVm({ virtualMachine }: GuestSource, { pair, notes, sides }: PairView): boolean {
   if (virtualMachine === undefined) {
     return notes.virtualMachineUid === undefined;
@@ -186,7 +186,7 @@ function findMismatch({ source }: GuestContext, view: PairView): RestoreStall | 
       );
 }
 
-/** An adopted VirtualMachine needs no id: its MAC addresses and its UUID are in its own spec. */
+/** Stalls a template's VM whose id is unknown. A VirtualMachine needs none: its MAC addresses and UUID are in its own spec. */
 function findUnknownId({ observed, source }: GuestContext, { pair }: PairView): RestoreStall | undefined {
   const { metadata } = observed.protectedVm;
   const isKnown = findVmId(pair, metadata) !== undefined || readAnnotatedId(metadata) === metadata.uid;
@@ -243,7 +243,7 @@ function planRestoredNote(
   return request?.node === owner.node ? { ...note, restored: { at: request.at, term: owner.term } } : note;
 }
 
-/** Only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are the ones that the VM wrote to. */
+/** True if only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are those that the VM wrote to. */
 function isUntouched(context: GuestContext, { term, notes, sides }: PairView): boolean {
   return (
     term > 0 &&
@@ -283,7 +283,7 @@ function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides 
   return { reason: "RestoreUnconfirmed", message };
 }
 
-/** Users delete a half-restored ProtectedVM to try again, so everything else stays unless they set the discard annotation. */
+/** Ends a restore that is deleted. Users do that to try again, so everything else stays unless they set the discard annotation. */
 function planAbort(observed: Observed, view: PairView | undefined): Outcome {
   const deleting = isDiscarded(observed)
     ? `the restore is abandoned, because of the annotation ${DISCARD_DISKS_ANNOTATION}`

@@ -34,9 +34,9 @@ import {
 } from "../../../cluster/core/sides/stored-volumes.ts";
 import { continuesPeer, isEmptyOrNew, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
-import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 import type { PairFacts, Outcome } from "../operation.ts";
 import { planClaimNotes, planBlockClaimsNote } from "../../../cluster/core/sides/owner-volumes.ts";
+import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 
 type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };
 type Verdict = Pick<RetiredNote, "reason" | "continuedBy" | "isNewest" | "content" | "review">;
@@ -157,7 +157,7 @@ function updateNote(observed: Observed, view: PairView, note: RetiredNote): Reti
   return !volume.isManaged && isCurrentStandbyInSync(view) ? undefined : note;
 }
 
-/** The release of a user's own claim deletes nothing but its note. */
+/** True if a user has released a claim of their own, which deletes nothing but its note. */
 function isGivenBack(
   observed: Observed,
   view: PairView,
@@ -169,7 +169,7 @@ function isGivenBack(
   return !isManaged && isReleased && findReleaseBlocker(observed, view, reason) === undefined;
 }
 
-/** The note stays until the VM has run with the disk, because the resize may be rolled back before that. */
+/** Updates the note of a disk that is attached again. It stays until the VM has run, because the resize may be rolled back. */
 function updateDetached(view: PairView, note: RetiredNote): RetiredNote | undefined {
   const { notes, pair } = view;
   if (!pair.spec.disks.includes(note.disk) || findRunningSide(view) === undefined || notes.resize?.step !== undefined) {

@@ -58,7 +58,7 @@ export function reviewDiverged(observed: Observed, view: PairView, note: Retired
 
 type ReviewedNote = RetiredNote & { readonly review: NonNullable<RetiredNote["review"]> };
 
-/** An override before or after the retirement may have selected older data. */
+/** True if the node's response shows that the primary continued the replica. Any override may have selected older data. */
 function isConfirmed(
   { pair, primary }: PairView,
   { node, replica, review: { basis, vmi, serial } }: ReviewedNote,

@@ -6,7 +6,7 @@
  * A report alone proves nothing, because a restore of etcd brings old reports back. But a VM whose replica was overtaken has to
  * boot again, in a new VMI. All evidence is therefore tied to the VMI in which the VM runs now.
  */
-import { hasSideSuffix } from "../../../api/guest-names.ts";
+import { hasSideSuffix, distinctSideName, parseSideSuffix, sideSuffix } from "../../../api/guest-names.ts";
 import type { ReplicaContent } from "../../../api/replica-content.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
@@ -32,8 +32,13 @@ import {
   type StoredVolume,
   isNewerThanRun,
   readCreationMs,
+  findStoredVolume,
 } from "../../../cluster/core/sides/stored-volumes.ts";
 import { isReplicaVolume } from "../../../cluster/core/sides/volumes.ts";
+import { listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
+import { readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
+import { STATE_VOLUME } from "../../../cluster/core/objects/persistent-state.ts";
+import { isSuffixTaken } from "../../../cluster/core/guest/claim-names.ts";
 
 type Continuation = NonNullable<RetiredNote["continuedBy"]>;
 
@@ -47,7 +52,7 @@ export function readDisposalEvidence(context: GuestContext, view: PairView, volu
   return { survivor: running && { ...readSurvivorClaims(context, view, running), hadLastWrites, isInUse: true } };
 }
 
-/** A new replica that takes a volume over destroys its content too. */
+/** True if the volume may be deleted, or be taken over by a new replica, which destroys its content too. */
 export const mayDestroy = (context: GuestContext, view: PairView, volume: StoredVolume): boolean =>
   decideDeletion(readDisposalEvidence(context, view, volume)).tag === "permitted";
 
@@ -81,15 +86,18 @@ export function continuesPeer(observed: Observed, view: PairView): boolean {
 const findDoubt = (observed: Observed, view: PairView): unknown =>
   findGenerationConflict(view) ?? findOutdatedRecord(view) ?? explainStaleReport(view, observed);
 
-/** A server that was reverted to a snapshot may have the same generation. The peer's engine refuses it only once it has a QEMU. */
+/**
+ * True if the primary's server was reverted to a snapshot. It may have the same generation, and the peer's engine refuses it only
+ * once it has a QEMU.
+ */
 const isReverted = (view: PairView, primary: PairSide): boolean =>
   hasGoneBack(peerOf(view, primary).report?.content?.serial, primary.report?.content?.serial);
 
-/** A VMI that was started as a standby runs the VM only if it was in sync with the side that ran it before. */
+/** True if this primary was started as a standby. It then runs the VM only because it was in sync with the former primary. */
 const hasTakenOver = ({ vmi }: PairSide): boolean =>
   vmi?.metadata.annotations?.[vmiAnnotations.startedAs] === "standby";
 
-/** The peer's engine has compared its generation with the quorum's record since the primary's VMI was created. */
+/** True if the peer's engine has compared its generation with the quorum's record since the primary's VMI was created. */
 function hasSeenBoot(view: PairView, primary: PairSide): boolean {
   const { report } = peerOf(view, primary);
   return (
@@ -99,7 +107,7 @@ function hasSeenBoot(view: PairView, primary: PairSide): boolean {
   );
 }
 
-/** Without both generations, the peer has to be empty. Earlier agents report no content, whatever the volumes have. */
+/** Compares both generations. Without them the peer has to be empty. Earlier agents report no content, whatever the volumes have. */
 function reportsNoConflict(observed: Observed, view: PairView, primary: PairSide): boolean {
   const peer = peerOf(view, primary);
   const { content, isRetired } = peer.report ?? {};
@@ -113,20 +121,20 @@ function reportsNoConflict(observed: Observed, view: PairView, primary: PairSide
   return isAllEmpty(content) || (hasOnlyNewVolumes(observed, view, peer) && !isForced(view, primary));
 }
 
-/** A new replica reports no content before it has a QEMU. */
+/** True if this run of the VM has created all of the side's volumes. A new replica reports no content before it has a QEMU. */
 const hasOnlyNewVolumes = (observed: Observed, view: PairView, side: PairSide): boolean =>
   !hasUserClaims(side) &&
   listManagedVolumes(observed)
     .filter((volume) => isNamedForSide(volume, side))
     .every((volume) => isEmptyOrNew(view, volume));
 
-/** In a dispute, what this run has copied to a volume may since have been damaged on the primary. */
+/** True if the volume has nothing of its own. In a dispute, what this run has copied to it may be damaged on the primary. */
 export const isEmptyOrNew = (view: PairView, volume: StoredVolume): boolean =>
   volume.claim === undefined ||
   volume.claim.status?.phase === "Pending" ||
   (isNewerThanRun(view, volume) && !isDisputedPair(view.pair));
 
-/** A replica is Empty as soon as one of its volumes is. */
+/** Checks each volume, because a replica is Empty as soon as one of its volumes is. */
 const isAllEmpty = (content: ReplicaContent | undefined): boolean =>
   content?.state === "Empty" && content.volumes.every(({ state }) => state === "Empty");
 
@@ -139,7 +147,10 @@ export function readContinuation(view: PairView): Continuation | undefined {
 const readOverrideAt = ({ sides, term }: PairView): string | undefined =>
   sides.find(({ report }) => report?.term === term && report.override !== undefined)?.report?.override?.at;
 
-/** A failover, a switchover and a requested restart continue the run. An override or a boot after a fault may not. */
+/**
+ * True if the VM still has the noted run. A failover, a switchover and a restart continue it; an override or a boot after a fault
+ * may not.
+ */
 export function isStillContinued(view: PairView, { continuedBy }: RetiredNote): boolean {
   if (continuedBy === undefined || (readOverrideAt(view) ?? continuedBy.overrideAt) !== continuedBy.overrideAt) {
     return false;
@@ -151,4 +162,44 @@ export function isStillContinued(view: PairView, { continuedBy }: RetiredNote): 
     readPower(view).cycle > continuedBy.cycle ||
     hasTakenOver(primary)
   );
+}
+
+/**
+ * Returns the suffix of a new side's names. A side overwrites any volume that has its name, so no volume that must stay may have it.
+ * A previous standby that the primary continues is used again, because its node may have no space for a second one. A detached disk
+ * does not count: no side writes to it before it is attached again.
+ */
+export function chooseSideSuffix(context: GuestContext, view: PairView, node: string): string {
+  const { observed, source, identity } = context;
+  const [{ hashedNames }] = view.sides;
+  const disks = [...listClaimVolumes(source).map(readItemName), STATE_VOLUME];
+  const namespaces = [identity.namespace, observed.settings.guestsNamespace];
+  const isFree = (suffix: string): boolean => {
+    // A user may have removed the label from a volume, in order to keep it.
+    const named = namespaces.flatMap((namespace) =>
+      disks.flatMap(
+        (disk) =>
+          findStoredVolume(observed, { namespace, name: distinctSideName(disk, { suffix, hashedNames }) }) ?? [],
+      ),
+    );
+    const managed = listManagedVolumes(observed).filter(({ name }) => hasSideSuffix(name, suffix));
+    return (
+      !view.sides.some((side) => side.suffix === suffix) &&
+      !isSuffixTaken(context, suffix) &&
+      [...named, ...managed].every(
+        (volume) => findRetiredNote(view, volume)?.reason === "Detached" || mayDestroy(context, view, volume),
+      ) &&
+      !(view.notes.retired ?? []).some(({ reason, replica }) => reason === "Diverged" && hasSideSuffix(replica, suffix))
+    );
+  };
+  const earlier = (view.notes.retired ?? []).filter((note) => note.node === node);
+  const reusable = earlier.flatMap(({ replica }) => parseSideSuffix(replica) ?? []).find(isFree);
+  // A node remembers the generation of a released replica under that replica's name, and would report a conflict.
+  const seed = node + (observed.previous?.volumeRelease?.id ?? "");
+  for (let attempt = 0; ; attempt += 1) {
+    const suffix = reusable ?? sideSuffix(identity.uid, attempt === 0 ? seed : `${seed}/${attempt}`);
+    if (isFree(suffix)) {
+      return suffix;
+    }
+  }
 }

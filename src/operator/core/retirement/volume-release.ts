@@ -51,7 +51,7 @@ export function addRetiredVolumes(plan: Plan, observed: Observed, view: PairView
   };
 }
 
-/** A full quota may refuse the other actions until the release has freed space. A refused deletion must not block them either. */
+/** Lets the deletions go first, because a full quota may refuse other actions. A refused deletion does not block those. */
 function chooseWork({ refusal }: Observed, plan: Plan, deletions: readonly Action[]): Pick<Plan, "actions" | "events"> {
   const wasRefused = deletions.some(
     (action) => action.tag === "deleteObject" && refusal?.includes(action.name.name) === true,
@@ -71,7 +71,7 @@ function parseRequest(text: string): ReleaseRequest | undefined {
 
 type Admission = { readonly accepted?: VolumeRelease; readonly refusal?: string };
 
-/** A request that is malformed or out of turn leaves the status alone, which is the basis of the next one. */
+/** Accepts or refuses a request. A malformed or outdated one leaves the status alone, which is the basis of the next one. */
 function admitRequest(
   observed: Observed,
   view: PairView | undefined,
@@ -114,7 +114,7 @@ function findReleaseProblem(
 
 type Step = { readonly release: VolumeRelease | undefined; readonly actions: readonly Action[] };
 
-/** A user's own claim only loses its note; see retired-notes.ts. */
+/** Deletes the released volumes. A user's own claim only loses its note; see retired-notes.ts. */
 function advance(observed: Observed, view: PairView | undefined, retired: readonly RetiredVolume[]): Step {
   const release = observed.previous?.volumeRelease;
   if (release?.phase !== "Deleting") {
@@ -138,7 +138,7 @@ function advance(observed: Observed, view: PairView | undefined, retired: readon
   return { release: { ...release, message }, actions };
 }
 
-/** A previous standby needs no attention, because it is deleted without a release. */
+/** Reports newly retired volumes. Those of a previous standby need no attention, because they are deleted without a release. */
 function listRetirementEvents(
   { previous, protectedVm }: Observed,
   retired: readonly RetiredVolume[],

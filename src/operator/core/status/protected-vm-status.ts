@@ -6,10 +6,10 @@ import {
   type ProtectedVmConditionType,
   type ProtectedVmReason,
   type ReadyReason,
+  PROTECTED_VM_REASONS,
 } from "../../../api/conditions.ts";
-import type { FaultStatus } from "../../../api/fault.ts";
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
-import type { ProtectedVmSpec, ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import { type ProtectedVmSpec, type ProtectedVmStatus, protectedVmResource } from "../../../api/protected-vm.ts";
 import { isSameJson, readText } from "../../../lib/json-merge.ts";
 import type { PairReport } from "../../../cluster/core/objects/cluster-objects.ts";
 import { evaluateComponents, listFaultEvents } from "./fault-report.ts";
@@ -21,7 +21,7 @@ import { reportMonitoring } from "../../../monitoring/core/monitoring-report.ts"
 import { encodeGroup, viewGroup } from "../../../cluster/core/pair/guest-group.ts";
 import { evaluatePlacement } from "../move/misplacement.ts";
 import { listSideHardware, type PairView, peerOf, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
-import type { EventReason, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { EventReason, Observed, PlannedEvent, Plan } from "../../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../../recovery/core/plan/plan-recovery.ts";
 import { encodeVmAddresses } from "./address-status.ts";
 import { encodeReplicas } from "./replica-status.ts";
@@ -33,7 +33,7 @@ import { encodeConditions, type Verdict } from "../../../cluster/core/guest/verd
 import type { RecoveryReport } from "../../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../../lib/elapsed.ts";
 import { isStoppedBySpec } from "../../../cluster/core/guest/power-view.ts";
-import { encodeStall } from "../../../cluster/core/guest/recorded-state.ts";
+import { encodeStall, readStall, wasDeleting } from "../../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 import type { Findings } from "../operation.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
@@ -45,6 +45,8 @@ import { describeOwnPause, reportSwitchoverFailure } from "../../../cluster/core
 import { formatSyncMessage } from "../../../replication/core/engine-states.ts";
 import { addWebhookOutage } from "./webhook-outage.ts";
 import { formatFailoverPause } from "../../../api/last-failover.ts";
+import { RECORDED_STALL_REASONS } from "../../../api/stall.ts";
+import { encodeInvalidStatus } from "../../../cluster/core/guest/invalid-status.ts";
 
 type OptionalType = "RecoveryPointFresh" | "ObjectiveMet" | "StoreRedundant";
 type Verdicts = {
@@ -53,58 +55,90 @@ type Verdicts = {
 
 /** `recovery` is undefined for a guest without a DRPolicy, which has no recovery status. */
 export function planStatus(observed: Observed, findings: Findings, recovery?: RecoveryReport): ProtectedVmStatus {
-  const { view, guest, faults } = findings;
-  const hardwareFaults = listHardware(view);
-  const group = viewGroup(observed);
-  const groupStatus = encodeGroup(group);
-  const allFindings = addRefusal(findings, observed);
+  const { protectedVm, previous, pair, nodes, nowMs } = observed;
+  const { view, faults } = findings;
+  const hardwareFaults = view?.sides.flatMap(listSideHardware) ?? [];
   const switchoverFailure = reportSwitchoverFailure(observed, view);
-  const stale = explainStaleReport(view, observed);
-  const { protectedVm, webhookOutage } = observed;
-  const { ready, running } = decideState(allFindings, { recovery, stale, mode: protectedVm.spec.mode, webhookOutage });
-  const pause = describeOwnPause(observed, switchoverFailure);
-  const redundancy = findRedundancy(observed);
-  const verdicts: Verdicts = {
-    Ready: limitByRedundancy(ready, redundancy),
-    Reconciling: addWebhookOutage(decideReconciling({ ...allFindings, pause }, ready.reason), webhookOutage, "False"),
-    Stalled: decideStalled(allFindings),
-    ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
-    ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, protectedVm), hardwareFaults),
-    PlacementMet: evaluatePlacement(observed, view, group),
-  };
-  const { generation } = protectedVm.metadata;
-  const { previous, nowMs } = observed;
-  // Retained after the pair is deleted, so that the quorum record can be deleted too.
-  const quorum = observed.pair === undefined ? previous?.quorum : observed.pair.spec.quorum;
   const monitoring = reportMonitoring(observed);
+  const { generation } = protectedVm.metadata;
+  const verdicts = listVerdicts(observed, addRefusal(findings, observed), {
+    recovery,
+    hardwareFaults,
+    switchoverFailure,
+    monitoring,
+  });
   const status: ProtectedVmStatus = {
-    ...omitUndefined({ observedGeneration: generation }),
-    conditions: encodeConditions(
-      { previous: previous?.conditions, generation, nowMs },
-      {
-        ...verdicts,
-        ...encodeRecoveryVerdict(recovery),
-        ...monitoring.verdicts,
-        ...omitUndefined({ StoreRedundant: redundancy }),
-        Running: running,
-      },
-    ),
+    conditions: encodeConditions({ previous: previous?.conditions, generation, nowMs }, verdicts),
     operatorNamespace: observed.settings.namespace,
-    guest,
-    ...omitUndefined({ quorum }),
-    ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
-    ...(view && encodeReplicas(view, findings.unknownContentOn)),
-    ...omitUndefined({ group: groupStatus, power: findings.power, switchoverFailure }),
-    ...encodeVmAddresses(observed, findPrimaryVmi(view)),
-    ...encodeRecordedState(observed, findings),
-    ...encodeLiveProtection(observed, findings),
-    ...encodeHardwareStatus(observed, findings),
-    ...encodeRecovery(observed, findings),
-    ...encodeFaultLists(faults, hardwareFaults),
-    ...encodeRecoveryStatus(recovery),
+    guest: findings.guest,
+    ...(view && { ...encodePairStatus(view, previous), ...encodeReplicas(view, findings.unknownContentOn) }),
+    ...encodeVmAddresses(observed, view?.primary?.vmi),
+    ...encodeOperations(observed, findings),
+    ...omitUndefined({
+      observedGeneration: generation,
+      // Retained after the pair is deleted, so that the quorum record can be deleted too.
+      quorum: pair === undefined ? previous?.quorum : pair.spec.quorum,
+      group: encodeGroup(viewGroup(observed)),
+      switchoverFailure,
+      faults: faults.length === 0 ? undefined : [...faults],
+      hardwareFaults: hardwareFaults.length === 0 ? undefined : hardwareFaults,
+      disasterRecovery: recovery?.status,
+    }),
     ...monitoring.status,
   };
-  return { ...omitReadyIfStopped(observed, status), ...encodeHistory(observed, view, status) };
+  const [event] = listSideEvents(previous, status, protectedVm.spec.mode);
+  const history = recordRoleChange(previous?.history, status, { view, nodes, eventMessage: event?.message, nowMs });
+  return { ...omitReadyIfStopped(observed, status), ...(history.length === 0 ? {} : { history }) };
+}
+
+type Reports = Pick<ProtectedVmStatus, "switchoverFailure"> & {
+  readonly recovery: RecoveryReport | undefined;
+  readonly hardwareFaults: readonly HardwareFault[];
+  readonly monitoring: ReturnType<typeof reportMonitoring>;
+};
+
+/** Returns all conditions, in the order in which the status lists them. */
+function listVerdicts(observed: Observed, findings: Findings, reports: Reports): Readonly<Record<string, Verdict>> {
+  const [{ protectedVm, webhookOutage, pair }, { view }, { recovery }] = [observed, findings, reports];
+  const stale = explainStaleReport(view, observed);
+  const { ready, running } = decideState(findings, { recovery, stale, mode: protectedVm.spec.mode, webhookOutage });
+  const pause = describeOwnPause(observed, reports.switchoverFailure);
+  // A guest with a dedicated quorum does not use the installation's.
+  const redundancy = pair?.spec.quorum === undefined ? observed.storeRedundancy : undefined;
+  const verdicts: Verdicts = {
+    Ready: limitByRedundancy(ready, redundancy),
+    Reconciling: addWebhookOutage(decideReconciling({ ...findings, pause }, ready.reason), webhookOutage, "False"),
+    Stalled: decideStalled(findings),
+    ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
+    ComponentsHealthy: addHardwareVerdict(evaluateComponents(findings.faults, protectedVm), reports.hardwareFaults),
+    PlacementMet: evaluatePlacement(observed, view, viewGroup(observed)),
+  };
+  return {
+    ...verdicts,
+    ...omitUndefined({ RecoveryPointFresh: recovery?.verdict }),
+    ...reports.monitoring.verdicts,
+    ...omitUndefined({ StoreRedundant: redundancy }),
+    Running: running,
+  };
+}
+
+/** The progress of operations. Most of it stays as it was in a pass in which its operation has not run. */
+function encodeOperations(observed: Observed, findings: Findings): Partial<ProtectedVmStatus> {
+  const [{ previous }, { view }] = [observed, findings];
+  // A migration's outcome stays in the status, because the pair stops reporting it once the guest has arrived.
+  const arrived = view && viewMigration(view);
+  const migration = arrived === undefined ? previous?.liveProtection : reportMoved(observed, arrived);
+  return omitUndefined({
+    power: findings.power,
+    stall: encodeStall(findings.stalled),
+    deleting: findings.deleting !== undefined || undefined,
+    convertsTo: nameConvertedVm(observed, view),
+    claimHandover: view && describeHandover(observed, view),
+    liveProtection: "liveProtection" in findings ? findings.liveProtection : migration,
+    hardware: findings.hardware ?? previous?.hardware,
+    connections: findings.connections ?? previous?.connections,
+    recovery: "recovery" in findings ? findings.recovery : readCompletedRecovery(observed),
+  });
 }
 
 /**
@@ -121,34 +155,6 @@ function omitReadyIfStopped(observed: Observed, status: ProtectedVmStatus): Prot
     : status;
 }
 
-/** A guest with a dedicated quorum does not use the installation's. */
-const findRedundancy = ({ pair, storeRedundancy }: Observed): Observed["storeRedundancy"] =>
-  pair?.spec.quorum === undefined ? storeRedundancy : undefined;
-
-const findPrimaryVmi = (view: PairView | undefined): PairSide["vmi"] => view?.primary?.vmi;
-
-const encodeHardwareStatus = (
-  { previous }: Observed,
-  findings: Findings,
-): Pick<ProtectedVmStatus, "hardware" | "connections"> =>
-  omitUndefined({
-    hardware: findings.hardware ?? previous?.hardware,
-    connections: findings.connections ?? previous?.connections,
-  });
-
-const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
-
-const encodeRecordedState = (
-  observed: Observed,
-  { stalled, deleting, view }: Findings,
-): Pick<ProtectedVmStatus, "stall" | "deleting" | "convertsTo" | "claimHandover"> =>
-  omitUndefined({
-    stall: encodeStall(stalled),
-    deleting: deleting !== undefined || undefined,
-    convertsTo: nameConvertedVm(observed, view),
-    claimHandover: view && describeHandover(observed, view),
-  });
-
 /** A refusal does not hide a stall that puts data at risk. An operator of 0.2.0 also reads those from the condition. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {
   return refusal === undefined ||
@@ -156,35 +162,6 @@ function addRefusal(findings: Findings, { refusal }: Observed): Findings {
     ? findings
     : { ...findings, stalled: { reason: "Refused", message: refusal } };
 }
-
-function encodeHistory(
-  { previous, protectedVm, nodes, nowMs }: Observed,
-  view: PairView | undefined,
-  status: ProtectedVmStatus,
-): Pick<ProtectedVmStatus, "history"> {
-  const [event] = listSideEvents(previous, status, protectedVm.spec.mode);
-  const history = recordRoleChange(previous?.history, status, { view, nodes, eventMessage: event?.message, nowMs });
-  return history.length === 0 ? {} : { history };
-}
-
-/** A migration's outcome stays in the status, because the pair stops reporting it once the guest has arrived. */
-function encodeLiveProtection(observed: Observed, findings: Findings): Pick<ProtectedVmStatus, "liveProtection"> {
-  const arrived = findings.view && viewMigration(findings.view);
-  const known = arrived === undefined ? observed.previous?.liveProtection : reportMoved(observed, arrived);
-  const liveProtection = "liveProtection" in findings ? findings.liveProtection : known;
-  return liveProtection === undefined ? {} : { liveProtection };
-}
-
-function encodeRecovery(observed: Observed, findings: Findings): Pick<ProtectedVmStatus, "recovery"> {
-  const recovery = "recovery" in findings ? findings.recovery : readCompletedRecovery(observed);
-  return recovery === undefined ? {} : { recovery };
-}
-
-const encodeRecoveryVerdict = (recovery: RecoveryReport | undefined): Readonly<Record<string, Verdict>> =>
-  recovery === undefined ? {} : { RecoveryPointFresh: recovery.verdict };
-
-const encodeRecoveryStatus = (recovery: RecoveryReport | undefined): Pick<ProtectedVmStatus, "disasterRecovery"> =>
-  recovery?.status === undefined ? {} : { disasterRecovery: recovery.status };
 
 type GuestVerdicts = Pick<Verdicts, (typeof GUEST_CONDITION_TYPES)[number]>;
 
@@ -253,6 +230,7 @@ function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefine
   const report = view.primary?.report;
   const lastFailover = encodeLastFailover(view) ?? previous?.lastFailover;
   return {
+    originNode: view.notes.origin ?? "",
     ...encodeRoles(view),
     ...(report === undefined ? {} : encodeReport(report)),
     ...encodeVerification(report?.verification, previous?.verification, report?.reportedAt),
@@ -351,17 +329,6 @@ const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } 
   TestFailed: "Warning",
 };
 
-const listHardware = (view: PairView | undefined): readonly HardwareFault[] =>
-  view?.sides.flatMap(listSideHardware) ?? [];
-
-const encodeFaultLists = (
-  faults: readonly FaultStatus[],
-  hardwareFaults: readonly HardwareFault[],
-): Pick<ProtectedVmStatus, "faults" | "hardwareFaults"> => ({
-  ...(faults.length === 0 ? {} : { faults: [...faults] }),
-  ...(hardwareFaults.length === 0 ? {} : { hardwareFaults: [...hardwareFaults] }),
-});
-
 /** Events for changes of the status that people want to know about. */
 export function planStatusEvents(
   { previous, protectedVm }: Pick<Observed, "previous" | "protectedVm">,
@@ -385,28 +352,24 @@ export function planStatusEvents(
 const findStatusCondition = (status: ProtectedVmStatus | undefined, type: string): Condition | undefined =>
   status?.conditions?.find((condition) => condition.type === type);
 
-/** An intended stop is no cause for a warning, and neither is the time alone just after the start. */
+/** Reports a change of Ready. An intended stop is no cause for a warning, and neither is the time alone just after a start. */
 function listAvailabilityEvents(
   previous: ProtectedVmStatus | undefined,
   status: ProtectedVmStatus,
 ): readonly PlannedEvent[] {
-  const ready = findStatusCondition(status, "Ready");
-  const before = previous?.power === undefined ? findStatusCondition(previous, "Ready") : undefined;
-  return status.power === undefined ? listReadyEvents(before, ready) : [];
+  const now = status.power === undefined ? findStatusCondition(status, "Ready") : undefined;
+  const before =
+    (previous?.power === undefined ? findStatusCondition(previous, "Ready")?.reason : undefined) ?? "Creating";
+  const type = now && READY_EVENTS[now.reason as ReadyReason];
+  if (now === undefined || type === undefined || before === now.reason) {
+    return [];
+  }
+  return before === "Creating" && now.reason === "Unprotected"
+    ? []
+    : [{ type, reason: now.reason as EventReason, message: now.message }];
 }
 
-function listReadyEvents(before: Condition | undefined, now: Condition | undefined): readonly PlannedEvent[] {
-  const reason = now?.reason as ReadyReason | undefined;
-  const type = reason === undefined ? undefined : READY_EVENTS[reason];
-  const reasonBefore = before?.reason ?? "Creating";
-  // A guest that is being created runs alone for a moment.
-  const isNew = reasonBefore !== reason && !(reasonBefore === "Creating" && reason === "Unprotected");
-  return now !== undefined && type !== undefined && isNew
-    ? [{ type, reason: now.reason as EventReason, message: now.message }]
-    : [];
-}
-
-export function listStalledEvents(
+function listStalledEvents(
   previous: ProtectedVmStatus | undefined,
   status: ProtectedVmStatus,
 ): readonly PlannedEvent[] {
@@ -471,4 +434,23 @@ function formatFailover(
   const pause = formatFailoverPause(times);
   const pauseSuffix = pause === undefined ? "" : `, after the VM was paused for ${pause}`;
   return `${node} took over${pauseSuffix}: ${cause}`;
+}
+
+/** The plan for a ProtectedVM that cannot be parsed or planned: a status, and no action. */
+export function planInvalid(observed: Pick<Observed, "protectedVm" | "previous" | "nowMs">, error: unknown): Plan {
+  const { protectedVm, previous, nowMs } = observed;
+  // An earlier release has recorded these only in the conditions, which are replaced now.
+  const recorded = {
+    stall: readStall(observed, ...RECORDED_STALL_REASONS),
+    deleting: wasDeleting(observed) || undefined,
+  };
+  const status = encodeInvalidStatus<ProtectedVmStatus>({
+    resource: protectedVmResource,
+    reasons: PROTECTED_VM_REASONS,
+    previous: { ...previous, ...omitUndefined(recorded) },
+    error,
+    generation: protectedVm.metadata.generation,
+    nowMs,
+  });
+  return { actions: [], status, events: [], changes: listStalledEvents(previous, status), recheckAfterMs: undefined };
 }

@@ -1,13 +1,18 @@
 /** The conditions Ready, Reconciling and Stalled of a ProtectedVM, which tools that follow kstatus read. */
 import { findComparisons } from "../../../replication/core/comparison-reason.ts";
-import type { ProtectedVmReason, ReadyReason, StalledReason } from "../../../api/conditions.ts";
+import { type ProtectedVmReason, type ReadyReason, type StalledReason, isTrue } from "../../../api/conditions.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { isPausedForFailback } from "../../../api/failback.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../../recovery/core/plan/recovery-report.ts";
-import { findLostPort } from "../../../cluster/core/objects/switchover-preconditions.ts";
-import { findFailoverProblem } from "./failover-readiness.ts";
+import {
+  findLostPort,
+  findQuorumFailure,
+  findUplinkFault,
+  hasDispute,
+  isDeadEnd,
+} from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "../operation.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
@@ -254,26 +259,18 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
       ? { status: "False", reason: "Settled", message }
       : { status: "True", reason: phase, message };
   }
-  if (moving !== undefined) {
-    return { status: "True", reason: "ChangingSides", message: moving };
-  }
-  // Without Reconciling or Stalled, tools that follow kstatus would show the VM as settled.
-  return ready === "NotReported"
-    ? { status: "True", reason: ready, message: "waiting for the primary to report" }
-    : decideProgress(findings, ready);
-}
-
-function decideSettled({ pause, renewalBlocked, deferred }: Findings): Verdict<ProtectedVmReason["Reconciling"]> {
-  if (pause !== undefined) {
-    return { status: "False", reason: "PlannedWorkPaused", message: pause };
-  }
-  return renewalBlocked === undefined
-    ? { status: "False", reason: "Settled", message: deferred ?? "the cluster matches the spec" }
-    : { status: "False", reason: "RenewalBlocked", message: renewalBlocked };
+  return moving === undefined
+    ? decideProgress(findings, ready)
+    : { status: "True", reason: "ChangingSides", message: moving };
 }
 
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
+  const { pause, renewalBlocked, deferred, view } = findings;
   const waiting = formatWaiting(findings);
+  if (ready === "NotReported") {
+    // Without Reconciling or Stalled, tools that follow kstatus would show the VM as settled.
+    return { status: "True", reason: ready, message: "waiting for the primary to report" };
+  }
   if (ready === "Synchronising") {
     return { status: "True", reason: "Synchronising", message: "the standby is being resynced" };
   }
@@ -283,13 +280,77 @@ function decideProgress(findings: Findings, ready: ReadyReason): Verdict<Protect
   if (waiting !== undefined || ready === "Creating") {
     return { status: "True", reason: "Creating", message: waiting ?? "being created" };
   }
-  return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasShutDown === false
-    ? { status: "True", reason: "ChangingSides", message: "waiting for a replica to run the VM" }
-    : decideSettled(findings);
+  if ((ready === "NotRunning" || ready === "ChangingSides") && view?.hasShutDown === false) {
+    return { status: "True", reason: "ChangingSides", message: "waiting for a replica to run the VM" };
+  }
+  if (pause !== undefined) {
+    return { status: "False", reason: "PlannedWorkPaused", message: pause };
+  }
+  return renewalBlocked === undefined
+    ? { status: "False", reason: "Settled", message: deferred ?? "the cluster matches the spec" }
+    : { status: "False", reason: "RenewalBlocked", message: renewalBlocked };
 }
 
 export function decideStalled({ stalled }: Findings): Verdict<StalledReason> {
   return stalled === undefined
     ? { status: "False", reason: "NotStalled", message: "nothing is blocked" }
     : { status: "True", ...stalled };
+}
+
+/**
+ * Returns the condition Ready if a failover would not work, although the primary reports its standby as in sync. The primary knows
+ * neither what the standby can reach, nor what has happened since its own last report.
+ */
+function findFailoverProblem(view: PairView, primary: PairSide): Verdict<ReadyReason> | undefined {
+  const standby = peerOf(view, primary);
+  const loss = explainLoss(primary, standby);
+  if (loss !== undefined) {
+    return { status: "False", reason: "Unprotected", message: `the standby on ${standby.node} ${loss}` };
+  }
+  const blocker =
+    explainQuorumFailure(primary) ??
+    explainQuorumFailure(standby) ??
+    explainUplinkFault(standby) ??
+    explainDeadEnd(view, primary);
+  return blocker === undefined
+    ? undefined
+    : { status: "False", reason: "FailoverBlocked", message: `the VM is in sync, but cannot fail over: ${blocker}` };
+}
+
+function explainLoss(primary: PairSide, { ending, report }: PairSide): string | undefined {
+  if (ending !== undefined) {
+    return ending;
+  }
+  if (report === undefined) {
+    return "has not reported yet";
+  }
+  if (hasDispute(primary.report, report)) {
+    return "differs from the primary, and either may be damaged; see the condition DisksHealthy";
+  }
+  const isNewer = Date.parse(report.reportedAt) > Date.parse(primary.report?.reportedAt ?? "");
+  return isNewer && !isTrue(report.conditions, "InSync") ? "reports that it is not in sync" : undefined;
+}
+
+/** Both need it: the standby to take over, and the primary to continue without the standby. */
+const explainQuorumFailure = ({ node, report }: PairSide): string | undefined =>
+  findQuorumFailure(report) && `${node} cannot use the quorum; see the condition QuorumReachable`;
+
+function explainUplinkFault({ node, report }: PairSide): string | undefined {
+  const fault = findUplinkFault(report);
+  const remedy = fault === findLostPort(report) ? "that replica has to be replaced" : "repair that uplink";
+  return fault && `clients could not reach it on ${node} (${fault.message}); ${remedy}`;
+}
+
+/**
+ * The bridge plugin creates a missing bridge without any uplink. A routed network looks the same, so this counts only if the
+ * primary's node has derived an uplink for each of the same networks.
+ */
+function explainDeadEnd(view: PairView, primary: PairSide): string | undefined {
+  const { node, report } = peerOf(view, primary);
+  const { problem = "" } = report?.clientNetwork ?? {};
+  const own = primary.report?.clientNetwork;
+  const isConfigured = view.pair.spec.sides.some(({ uplinks }) => uplinks !== undefined);
+  return isDeadEnd(problem) && own !== undefined && own.problem === undefined && !isConfigured
+    ? `clients could not reach it on ${node} (${problem}); connect that bridge as on ${primary.node}`
+    : undefined;
 }

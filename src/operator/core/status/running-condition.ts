@@ -49,27 +49,22 @@ function decideObserved({ view, ready, unreported, isElsewhere }: RunningInput):
   if (unreported !== undefined) {
     return unknown(unreported);
   }
-  return view === undefined || view.isNew || ready.reason === "Creating" ? UNMANAGED : decideStarted(view, ready);
-}
-
-function decideStarted(view: PairView, ready: Verdict<ReadyReason>): Running {
-  const { primary } = view;
+  if (view === undefined || view.isNew || ready.reason === "Creating") {
+    return UNMANAGED;
+  }
+  const { primary, sides } = view;
   if (primary !== undefined && !isCold(primary) && primary.report?.state !== "diverged") {
     return { status: "True", reason: "Running", message: `the VM runs on ${primary.node}` };
   }
   if (ready.reason === "Deleting") {
     return UNMANAGED;
   }
-  return primary === undefined ? decideWithoutPrimary(view, ready.message) : down(ready.message);
-}
-
-function decideWithoutPrimary({ sides, isInTransition }: PairView, message: string): Running {
-  if (isInTransition) {
+  if (primary === undefined && view.isInTransition) {
     return unknown("the VM is moving to its other node, or its engine is restarting");
   }
   // A VM outlives the agent of its node, so a missing agent does not prove that the VM is down.
   const unresponsive = sides.find(({ isUnresponsive, state }) => isUnresponsive && isNodeReady(state.node));
-  return unresponsive === undefined
-    ? down(message)
+  return primary !== undefined || unresponsive === undefined
+    ? down(ready.message)
     : unknown(`${unresponsive.node} is Ready and may run the VM, but its agent does not report; check the agent's pod`);
 }

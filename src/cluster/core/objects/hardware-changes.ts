@@ -17,20 +17,20 @@ import { hashedName } from "../../../api/guest-names.ts";
 export type DiskOwner = { readonly name: string; readonly isTemplate: boolean };
 
 /**
- * Overrides that the spec meets already leave it as it is. The size of an existing disk is not part of the spec. The claim of an
+ * Hardware that the spec has already leaves it as it is. The size of an existing disk is not part of the spec. The claim of an
  * added disk gets a name that no disk of `base` has.
  */
-export function overrideHardware(vmSpec: Json, overrides: HardwareSpec, owner: DiskOwner, base: Json = vmSpec): Json {
-  const withNics = (overrides.interfaces ?? []).reduce(overrideNic, overrideSize(vmSpec, overrides));
+export function applyHardware(vmSpec: Json, hardware: HardwareSpec, owner: DiskOwner, base: Json = vmSpec): Json {
+  const withNics = (hardware.interfaces ?? []).reduce(changeNic, changeSize(vmSpec, hardware));
   const naming = { ...owner, takenClaims: readHardware(base).disks.map(({ claim }) => claim) };
-  return (overrides.disks ?? []).reduce((spec, disk) => overrideDisk(spec, disk, naming), withNics);
+  return (hardware.disks ?? []).reduce((spec, disk) => changeDisk(spec, disk, naming), withNics);
 }
 
 type DiskNaming = DiskOwner & { readonly takenClaims: readonly (string | undefined)[] };
 
 const patchInstance = (vmSpec: Json, spec: Json): Json => mergeJson(vmSpec, { template: { spec } });
 
-function overrideSize(vmSpec: Json, { cpus, memory, instancetype }: HardwareSpec): Json {
+function changeSize(vmSpec: Json, { cpus, memory, instancetype }: HardwareSpec): Json {
   if (vmSpec["instancetype"] !== undefined) {
     const reference = {
       name: instancetype,
@@ -60,7 +60,7 @@ function setItem(items: readonly Json[], name: string, item: Json | undefined): 
   return items.toSpliced(index < 0 ? items.length : index, 1, ...(item === undefined ? [] : [item]));
 }
 
-function overrideNic(vmSpec: Json, { name, network, state }: NonNullable<HardwareSpec["interfaces"]>[number]): Json {
+function changeNic(vmSpec: Json, { name, network, state }: NonNullable<HardwareSpec["interfaces"]>[number]): Json {
   const current = readHardware(vmSpec).nics.find((nic) => nic.name === name)?.network;
   const desired = state === "Absent" ? undefined : (network ?? current);
   if (desired === current) {
@@ -84,8 +84,8 @@ function inheritNic(interfaces: readonly Json[], name: string): Json {
     : mergeJson(own, { bridge: null, masquerade: null, binding: null, ports: null });
 }
 
-function overrideDisk(vmSpec: Json, override: NonNullable<HardwareSpec["disks"]>[number], owner: DiskNaming): Json {
-  const { name, size, state, claimName, cdrom } = override;
+function changeDisk(vmSpec: Json, change: NonNullable<HardwareSpec["disks"]>[number], owner: DiskNaming): Json {
+  const { name, size, state, claimName, cdrom } = change;
   const existing = readHardware(vmSpec).disks.find((disk) => disk.name === name);
   if (state === "Absent") {
     return existing === undefined ? vmSpec : detachDisk(vmSpec, name, existing.claim);
