@@ -2,7 +2,7 @@
  * What all operations of the planner have in common. An operation is a pure function from facts to an outcome. Its parameter's type
  * names the facts that it reads, which include what the operations above it in operation-table.ts have decided.
  */
-import type { ReadyReason, StalledReason } from "../../api/conditions.ts";
+import type { ReadyReason } from "../../api/conditions.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 import type { ProtectedVmStatus, RecoveryStatus } from "../../api/protected-vm.ts";
 import type { PairView, PairSide } from "../../cluster/core/guest/pair-view.ts";
@@ -14,6 +14,7 @@ import type { PlannedSwitchover, RolePlan } from "../../cluster/core/pair/pair-r
 import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec.ts";
 import type { VolumeCheckRequest } from "../../api/volume-check-request.ts";
 import type { GuestPairSpec } from "../../api/guest-pair.ts";
+import type { StalledProblem } from "../../cluster/core/sides/side-template.ts";
 
 /** What an operation forbids for the rest of the pass. The table says which operations each of these holds back. */
 export type Hold =
@@ -41,6 +42,8 @@ type Planned = {
   readonly notes: Partial<GuestNotes>;
   readonly recheckAfterMs?: number | undefined;
 };
+
+type Result = Pick<Planned, "actions" | "events" | "findings">;
 
 export const NOTHING_PLANNED: Planned = { actions: [], events: [], holds: [], findings: {}, notes: {} };
 
@@ -75,11 +78,7 @@ export type VmPass = Planned & {
   /** The machine from which replicas are created. Only for the operations after `planUnusableSource`. */
   readonly readContext: () => GuestContext;
   /** Runs the table PROTECTION after `given`. */
-  readonly protect: (
-    context: GuestContext,
-    view: PairView,
-    given?: Outcome,
-  ) => Pick<Planned, "actions" | "events" | "findings">;
+  readonly protect: (context: GuestContext, view: PairView, given?: Outcome) => Result;
   /** Runs only the table PAIR_UPDATE after `given`. */
   readonly updatePair: (context: GuestContext, view: PairView, given: Outcome) => readonly Action[];
 };
@@ -113,31 +112,26 @@ const addOutcome = <Pass extends Planned>(pass: Pass, outcome: Outcome): Pass =>
 });
 
 /** The outcome of an operation that decides the roles. */
-export function adoptRolePlan(
-  rolePlan: RolePlan,
-): Required<Pick<Outcome, "rolePlan" | "actions" | "events" | "findings">> {
+export function adoptRolePlan(rolePlan: RolePlan): Result & Pick<Decisions, "rolePlan"> {
   return { rolePlan, actions: rolePlan.actions, events: rolePlan.events, findings: { moving: rolePlan.message } };
 }
 
 /** A step that leaves the VM unprotected for a while, and so waits for the VM's turn; see move/planned-work.ts. */
-export type WorkRequest = {
+export type WorkRequest = WorkStep & {
   readonly reason: string;
   /** The step gives up a replica whose successor may be unable to run the VM; see renewal/successor-trial.ts. */
   readonly needsTrial?: boolean;
-} &
+};
+
+type WorkStep =
   /** Starts a replica's successor, or a trial of one. */
-  (
-    | { readonly tag: "prepare"; readonly actions: readonly Action[] }
-    /**
-     * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
-     * made for this guest bypasses the queue, as a manual switchover does.
-     */
-    | { readonly tag: "switchover"; readonly isUrgent?: boolean; readonly isManual?: boolean }
-    /** Moves the standby to another node, although it is in sync. */
-    | { readonly tag: "relocateStandby" }
-    /** Recreates the standby's VMI. */
-    | { readonly tag: "renew"; readonly vmi: Vmi }
-  );
+  | { readonly tag: "prepare"; readonly actions: readonly Action[] }
+  /** An urgent one waits for its turn, but not for work on other nodes. One that a user has asked for bypasses the queue. */
+  | { readonly tag: "switchover"; readonly isUrgent?: boolean; readonly isManual?: boolean }
+  /** Moves the standby to another node, although it is in sync. */
+  | { readonly tag: "relocateStandby" }
+  /** Recreates the standby's VMI. */
+  | { readonly tag: "renew"; readonly vmi: Vmi };
 
 export type RenewalState = {
   readonly request?: WorkRequest | undefined;
@@ -173,7 +167,7 @@ export type Findings = {
   readonly guest: string;
   readonly view: PairView | undefined;
   readonly faults: readonly FaultStatus[];
-  readonly stalled?: { readonly reason: StalledReason; readonly message: string } | undefined;
+  readonly stalled?: StalledProblem | undefined;
   /** The nodes whose agents report no content, or that of claims which their side no longer has. */
   readonly unknownContentOn?: readonly string[] | undefined;
   /** What a user can do while no replica runs the VM. */

@@ -44,7 +44,7 @@ const RECHECK_MS = 5_000;
 const QUEUED_RECHECK_MS = 1_000;
 const STALLED_RECHECK_MS = 30_000;
 
-/** A reapplied manifest may undo a resize for a moment. No planner must see that, or it would retire the added disks. */
+/** A reapplied manifest may undo a resize for a moment. That is repaired first, or the added disks would be retired. */
 export function planProtectedVm(observed: Observed): Plan {
   const [{ virtualMachine }, spec] = [observed, restoreAppliedHardware(observed)];
   if (virtualMachine === undefined || spec === undefined) {
@@ -57,8 +57,7 @@ export function planProtectedVm(observed: Observed): Plan {
 
 function planObserved(observed: Observed): Plan {
   const view = observed.pair && exemptNeededHosts(observed, viewPair(observed, observed.pair));
-  let context: GuestContext | undefined;
-  const readContext = (): GuestContext => (context ??= present(findAnyContext(observed, view), "a usable source"));
+  const readContext = (): GuestContext => present(findAnyContext(observed, view), "a usable source");
   const facts: VmPass = { ...NOTHING_PLANNED, observed, view, readContext, protect, updatePair };
   const known = { guest: observed.guest, view, faults: view?.faults ?? listFaults(observed, []) };
   for (const { plan, before = [], after = [], isAlone = false } of EXCLUSIVE) {
@@ -82,14 +81,7 @@ function runPairOperations(
 ): PairPass {
   const { claims, resize, retired = [], override, checkCycle, volumeCheck } = view.notes;
   const { sides, diskSizes } = view.pair.spec;
-  const notes = {
-    claims,
-    resize,
-    retired: retired.length === 0 ? undefined : retired,
-    override,
-    checkCycle,
-    volumeCheck,
-  };
+  const notes = { claims, resize, override, checkCycle, volumeCheck, ...(retired.length > 0 && { retired }) };
   const unchanged = { intent: "Protect", rolePlan: retainRoles(view), move: {}, sides, diskSizes, notes } as const;
   return runOperations(rows, { ...NOTHING_PLANNED, ...unchanged, ...given, context, view });
 }
@@ -98,13 +90,8 @@ const updatePair: VmPass["updatePair"] = (context, view, given) =>
   runPairOperations(PAIR_UPDATE, context, view, given).actions;
 
 const protect: VmPass["protect"] = (context, view, given = {}) => {
-  const {
-    actions,
-    afterPair = [],
-    whenIdle = [],
-    events,
-    findings,
-  } = runPairOperations(PROTECTION, context, view, given);
+  const pass = runPairOperations(PROTECTION, context, view, given);
+  const { actions, afterPair = [], whenIdle = [], events, findings } = pass;
   const ordered = actions.toSpliced(actions.findIndex(({ tag }) => tag === "applyPair") + 1, 0, ...afterPair);
   // A resize does not wait for a patch of the VirtualMachine, which may be refused because of the hardware that it rolls back.
   const others = whenIdle.some(patchesVm) ? ordered.filter((action) => !patchesVm(action)) : ordered;
@@ -135,7 +122,7 @@ function buildPlan({ observed, actions, events, recheckAfterMs }: VmPass, findin
 const minDelay = (left: number | undefined, right: number | undefined): number | undefined =>
   left === undefined || right === undefined ? (left ?? right) : Math.min(left, right);
 
-/** A resize waits for a time, or for claims whose changes do not requeue the VM. */
+/** Rechecks an open resize: it waits for a time, or for claims whose changes do not requeue the VM. */
 const decideResizeRecheck = ({ hardware }: Findings): number | undefined =>
   hardware === undefined || ["Applied", "RolledBack"].includes(hardware.phase) ? undefined : RECHECK_MS;
 

@@ -124,10 +124,19 @@ function isValidDescription(text: string): boolean {
   }
 }
 
+/** Pinning encodes the VMI twice, and several operations need it. A view belongs to one pass. */
+const pinnedContexts = new WeakMap<PairView, GuestContext>();
+
 /** Returns the pinned context even if the VM cannot be protected. Undefined if it has no template or VirtualMachine. */
 export function findAnyContext(observed: Observed, view: PairView | undefined): GuestContext | undefined {
-  const choice = findAnySource(observed);
-  return choice.tag === "found"
-    ? pinContext({ observed, source: choice.source, identity: identifyGuest(observed) }, view)
-    : undefined;
+  const known = view && pinnedContexts.get(view);
+  const choice = known === undefined ? findAnySource(observed) : undefined;
+  if (choice?.tag !== "found") {
+    return known;
+  }
+  const context = pinContext({ observed, source: choice.source, identity: identifyGuest(observed) }, view);
+  if (view !== undefined) {
+    pinnedContexts.set(view, context);
+  }
+  return context;
 }
