@@ -276,7 +276,8 @@ export class OperatorScenario {
       expand: this.#cluster.presets.expand,
       nowMs: () => this.#cluster.nowMs,
       log: silentLog,
-      plan: recordInputs(planProtectedVm),
+      // The reconciler of an earlier release must use its own planner.
+      ...(this.reconcilerClass === ProtectedVmReconciler && { plan: recordInputs(planProtectedVm) }),
       afterAction: (step) => {
         this.#maybeCrash(step);
       },
