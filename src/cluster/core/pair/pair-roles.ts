@@ -127,7 +127,7 @@ function withdrawRoles({ pair: { spec }, primary, term }: PairView): Roles {
 const isRequestInProgress = ({ pair: { spec }, primary, term }: PairView): boolean =>
   primary !== undefined && isHandingOver(primary) && spec.roles.primary !== primary.node && spec.roles.term > term;
 
-/** A change that has begun cannot be cancelled. In HighAvailability the memory is copied first, which may take long. */
+/** Waits for a switchover that has begun, which cannot be cancelled. In HighAvailability it first copies the memory. */
 const awaitMove = (view: PairView): RolePlan => ({
   ...retainRoles(view),
   message: `the VM is moving to ${view.pair.spec.roles.primary}`,
@@ -247,7 +247,7 @@ export function planForLiveSides(
   );
 }
 
-/** Such a side soon reports again or counts as unresponsive, so a request can wait for that. */
+/** True for a side without a report since its node failed. It soon reports or counts as unresponsive, so a request can wait. */
 const isSilentSinceNodeFailure = ({ state, report }: PairSide): boolean =>
   report !== undefined && hasFailedSince(state, Date.parse(report.reportedAt));
 

@@ -169,7 +169,7 @@ export function planAdoptedInstance(context: GuestContext, view: PairView, { sid
   };
 }
 
-/** KubeVirt reports here why it cannot create the VMI, such as a quota on their number. */
+/** Returns why KubeVirt cannot create the VMI, such as a quota on their number, as the end of a message. */
 function describeFailure({ status }: VirtualMachine): string {
   const message = status?.conditions?.find((each) => each.type === "Failure" && each.status === "True")?.message;
   return message === undefined ? "" : `: ${message}`;
@@ -236,7 +236,7 @@ function encodeOriginal(spec: Json, desired: Json, known: string | undefined): J
   return isSameJson(undo, original) ? {} : { [ORIGINAL_ANNOTATION]: JSON.stringify(original) };
 }
 
-/** An adopted template has no liveness probe, so one in `spec` is its owner's edit, and replaces that of `original`. */
+/** Carries the owner's edit of the liveness probe into `original`. An adopted template has no probe, so any is an edit. */
 function withEditedProbe(original: Json, spec: Json): Json {
   const { livenessProbe } = readObject(spec, "template", "spec");
   const template = readObject(original, "template");
@@ -245,7 +245,7 @@ function withEditedProbe(original: Json, spec: Json): Json {
     : { ...original, template: { ...template, spec: { ...readObject(template, "spec"), livenessProbe } } };
 }
 
-/** A VirtualMachine that was stopped at adoption is running when it is released, and Halted would stop it. */
+/** Turns Halted into Manual: a VM that was stopped at its adoption runs when it is released, and Halted would stop it. */
 function avoidHalt(spec: Json): Json {
   const { running, ...others } = spec;
   const wasStopped = running === false || others["runStrategy"] === "Halted";
@@ -342,9 +342,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
   return [...own, ...(instance === undefined ? [] : stripGuestMetadata(instance, guest))];
 }
 
-/**
- * Users control the annotation, but the operator applies it with its own permissions, so it must not set Twinrun's keys.
- */
+/** Drops Twinrun's keys from the undo patch. Users control its annotation, but the operator applies it with its own permissions. */
 function dropTwinrunKeys(patch: Json): Json {
   const metadata = readObject(patch, "template", "metadata");
   const dropped = Object.entries(metadata).map(([field, values]) => {
@@ -356,7 +354,7 @@ function dropTwinrunKeys(patch: Json): Json {
     : { ...patch, template: { ...readObject(patch, "template"), metadata: Object.fromEntries(dropped) as Json } };
 }
 
-/** The shape and the hook's label stay: the hook runs again on the target of a live migration, and has to refuse it. */
+/** Releases the VMI. Its shape and the hook's label stay: the hook runs again on a migration's target, and has to refuse it. */
 function stripGuestMetadata({ metadata }: Vmi, guest: string): readonly Action[] {
   if (metadata.labels?.["twinrun.dev/guest"] !== guest) {
     return [];

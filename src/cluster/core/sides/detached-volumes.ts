@@ -55,7 +55,7 @@ export function listDetachedVolumes(context: GuestContext, view: PairView): read
   });
 }
 
-/** The notes still name the claims from which the VM ran last. Earlier releases noted only the nodes of a detached disk. */
+/** Finds detached volumes by the notes, which name the claims of the last run. Earlier releases noted only a disk's nodes. */
 function listKnownDetached(context: GuestContext, view: PairView, side: PairSide): readonly DetachedVolume[] {
   const { notes } = view;
   const attached = listSideVolumes(context.source, side, context.identity.namespace).map(({ volume }) => volume);
@@ -76,7 +76,7 @@ function listKnownDetached(context: GuestContext, view: PairView, side: PairSide
     });
 }
 
-/** The origin may have the user's own claim, whose name is only in an earlier spec. */
+/** Lists the volumes that may have the disk. On the origin that may be the user's claim, named only in an earlier spec. */
 function listCandidates(
   { observed }: GuestContext,
   { pair, notes }: PairView,

@@ -85,7 +85,10 @@ export function decideFallback(context: GuestContext, view: PairView, stored: Ma
   return editFallback.parse(stepAttempt(attempt, before));
 }
 
-/** KubeVirt validates the edits of a VirtualMachine itself, and a VM that was stopped on request has no run to lose. */
+/**
+ * Returns what has last worked. Undefined for a VirtualMachine, whose edits KubeVirt validates, and for a VM that was stopped on
+ * request, which has no run to lose.
+ */
 function readFallback({ observed, source }: GuestContext, view: PairView, hasRun: boolean): EditFallback | undefined {
   if (source.virtualMachine !== undefined || (!hasRun && isStoppedBySpec(observed))) {
     return undefined;
@@ -98,7 +101,7 @@ function readFallback({ observed, source }: GuestContext, view: PairView, hasRun
   return fallback && retainAcrossStop(view, fallback, pin);
 }
 
-/** The cause of a failure may have been fixed since, so a stop forgets it, unless a start was aborted because of it. */
+/** Forgets a failure at a stop, because its cause may have been fixed since, unless a start was aborted because of it. */
 function retainAcrossStop(view: PairView, fallback: EditFallback, pin: MachinePin): EditFallback {
   const { pod, template, abortedCycle } = fallback;
   if (pin.hasRun === true) {
@@ -121,7 +124,7 @@ const hasStarted = ({ vmi }: PairSide): boolean => vmi?.status?.phase === "Runni
 const listEdits = ({ previous, edited }: Attempt): readonly string[] => listTemplateEdits(previous, edited);
 const isLabelField = (field: string): boolean => field.startsWith("metadata.labels.");
 
-/** Nothing starts without an operator, so that time does not count. */
+/** Returns the time since `since`. Nothing starts without an operator, so the time without one does not count. */
 const measureWaitMs = ({ nowMs, leadingSinceMs = 0 }: Observed, since = ""): number =>
   elapsedSince(Math.max(Date.parse(since), leadingSinceMs), nowMs);
 
@@ -154,7 +157,7 @@ function checkEdit(attempt: Attempt, fallback: EditFallback): EditFallback {
     : checkReplica(attempt, acceptLabels(attempt, fallback));
 }
 
-/** Both replicas may never be replaced between two edits, and a rollback would then restore labels that are long outdated. */
+/** Accepts edited labels once one replica has started with them. Otherwise a rollback could restore long outdated ones. */
 function acceptLabels({ view, edited, previous }: Attempt, fallback: EditFallback): EditFallback {
   const isAccepted =
     fallback.failure === undefined && view.sides.some((side) => hasStarted(side) && !isOlder(fallback, side));
@@ -162,7 +165,7 @@ function acceptLabels({ view, edited, previous }: Attempt, fallback: EditFallbac
   return { ...fallback, pod: pod ?? fallback.pod };
 }
 
-/** Scheduling rules may admit only one of the two replicas. */
+/** True once both replicas have started with the edit, because scheduling rules may admit only one of them. */
 const isProven = (view: PairView, fallback: EditFallback): boolean =>
   fallback.failure === undefined &&
   view.isInSync &&
@@ -190,12 +193,12 @@ function findAwaitedSide(view: PairView): PairSide {
     : peerOf(view, running);
 }
 
-/** An agent boots the VM before KubeVirt reports the VMI as Running. */
+/** Also reads the report, because an agent boots the VM before KubeVirt reports the VMI as Running. */
 const hasQemu = (side: PairSide): boolean =>
   !isSideDown(side) &&
   (hasStarted(side) || (side.report?.state === "booting" && side.report.wantedShape === undefined));
 
-/** The time is not reset while the error is absent, as it is whenever a failed VMI is recreated. */
+/** Gives the attempt up once its replica has failed for too long. That time continues while a failed VMI is recreated. */
 function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
   const {
     view,
@@ -217,7 +220,7 @@ function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
     : { ...fallback, failingSince };
 }
 
-/** Each attempt has a pod with another name. */
+/** Makes errors comparable, although each attempt has a pod with another name. */
 const omitPodName = (message: string): string => message.replaceAll(/virt-launcher-[\w.-]*/g, "");
 
 /** True if a replica without the edit gets the denial for which the edit was left out. */
@@ -231,7 +234,7 @@ function decideTimeoutMs(view: PairView, { failure, retriesCount = 0 }: EditFall
   return ERROR_TIMEOUTS_MS[findRunningSide(view) === undefined ? "boot" : "standby"] * 2 ** doublings;
 }
 
-/** Only an explicit error ends a rollback, so that a start that is merely slow is interrupted at most once. */
+/** Returns why the replica does not start. Only an explicit error ends a rollback, so a slow start is interrupted at most once. */
 function findError(attempt: Attempt, { failure }: EditFallback, side: PairSide): string | undefined {
   const { observed } = attempt.context;
   const { vmi, state } = side;

@@ -81,7 +81,7 @@ function decideTemplate({ source, identity }: GuestContext, view: PairView, stor
     : adoptRunningNetworks(template, running?.vmi, identity.namespace);
 }
 
-/** A VirtualMachine that is given a replica's claims has the same disks as before, so that is no edit; see claim-handover.ts. */
+/** Updates the pin when a VirtualMachine is given a replica's claims. It has the same disks as before, so that is no edit. */
 function followHandover(template: Json, source: GuestSource, { sides }: PairView): Json {
   const given = listClaimVolumes(source).filter((volume) =>
     sides.some((side) => !side.isOrigin && claimNameOf(volume) === distinctSideName(readItemName(volume), side)),
@@ -103,7 +103,7 @@ function isTemplateFixed(view: PairView, { hasRun, isAssumed }: MachinePin): boo
 const isRefusedByHook = ({ vmi }: PairSide): boolean =>
   vmi !== undefined && findCondition(vmi, "Synchronized")?.message?.includes(MACHINE_DIFFERS_MESSAGE) === true;
 
-/** The pin follows the primary, because a newer libvirt describes the same machine in more detail. */
+/** Pins the primary's present description, because a newer libvirt describes the same machine in more detail. */
 function decideHardware(stored: MachinePin, running: PairSide | undefined): Pick<MachinePin, "digest" | "description"> {
   const { digest, description } = running?.report?.machine ?? {};
   return digest !== stored.digest && description !== undefined && isValidDescription(description)
@@ -111,7 +111,7 @@ function decideHardware(stored: MachinePin, running: PairSide | undefined): Pick
     : { digest: stored.digest, description: stored.description };
 }
 
-/** The text comes from a tenant's pod. */
+/** Validates the text, because it comes from a tenant's pod. */
 function isValidDescription(text: string): boolean {
   try {
     parseRunningMachine(text);

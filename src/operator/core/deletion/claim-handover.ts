@@ -149,11 +149,8 @@ const listHandoverActions = (context: GuestContext, vm: VirtualMachine, heir: Pa
 ];
 
 /** Plans the handover for a VM that runs, while a deletion waits for it. */
-export function planClaimHandover({
-  context,
-  view,
-  handBack,
-}: PairFacts<"context" | "view" | "handBack">): Outcome | undefined {
+export function planClaimHandover(facts: PairFacts<"context" | "view" | "handBack">): Outcome | undefined {
+  const { context, view, handBack } = facts;
   const { observed, source } = context;
   const vm = source.virtualMachine;
   if (handBack === undefined || vm === undefined || isTerminating(vm) || !hasLeftOwnVolumes(observed, view)) {

@@ -44,12 +44,8 @@ export function planVolumeMove({ context, view }: PairFacts<"context" | "view">)
 }
 
 /** Queues the most urgent request of a move or a renewal, and passes it on as the step once it is the VM's turn. */
-export function planTurn({
-  context,
-  view,
-  move,
-  renewal = {},
-}: PairFacts<"context" | "view" | "move" | "renewal">): Outcome {
+export function planTurn(facts: PairFacts<"context" | "view" | "move" | "renewal">): Outcome {
+  const { context, view, move, renewal = {} } = facts;
   const { observed } = context;
   const misplaced = findMisplacement(observed, view, viewGroup(observed));
   const { request, turnAt, message, settledFor } = planWork(observed, view, {
@@ -65,12 +61,8 @@ export function planTurn({
 
 /** Requests a switchover for the VM's group, which needs no turn, or for the step. */
 export function planMoveSwitchover(facts: PairFacts<"context" | "view" | "step" | "switchover">): Outcome | undefined {
-  const {
-    context: { observed },
-    view,
-    step,
-    switchover,
-  } = facts;
+  const { context, view, step, switchover } = facts;
+  const { observed } = context;
   if (switchover !== undefined) {
     return undefined;
   }
@@ -99,12 +91,8 @@ export function planSuccessorObjects({ step, move }: PairFacts<"step" | "move">)
 
 /** Notes what later passes need to know about nodes: which the VM has left and why, and which rules it is exempt from. */
 export function notePlacement(facts: PairFacts<"context" | "view" | "rolePlan" | "replacement">): Outcome {
-  const {
-    context: { observed },
-    view,
-    rolePlan,
-    replacement,
-  } = facts;
+  const { context, view, rolePlan, replacement } = facts;
+  const { observed } = context;
   return {
     notes: {
       exemptions: planExemptionsNote(observed, view),

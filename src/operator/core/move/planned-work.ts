@@ -141,7 +141,7 @@ function findRelocation({ substitute, misplaced, move }: WorkInput): WorkRequest
   return { tag: misplaced.side === "primary" ? "switchover" : "relocateStandby", reason: misplaced.reason };
 }
 
-/** Only the move of the live protection itself is undone, so that a later switchover or failover stays in effect. */
+/** Requests the return after a live protection. It undoes only that move, so a later switchover or failover stays in effect. */
 function findSwitchBack(
   { protectedVm: { spec } }: Observed,
   { notes }: PairView,

@@ -14,11 +14,8 @@ import { readResizeRecord } from "../../../cluster/core/guest/resized-spec.ts";
 import type { PairFacts, Outcome, VmFacts } from "../operation.ts";
 
 /** Keeps KubeVirt from restarting the VM, and shows where it runs. Waits for a pass without another patch of the VirtualMachine. */
-export function planVmUpkeep({
-  context,
-  view,
-  actions,
-}: PairFacts<"context" | "view" | "actions">): Outcome | undefined {
+export function planVmUpkeep(facts: PairFacts<"context" | "view" | "actions">): Outcome | undefined {
+  const { context, view, actions } = facts;
   const vm = findAdoptedVm(context.observed);
   if (vm?.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined || actions.some(patchesVm)) {
     return undefined;
@@ -44,11 +41,9 @@ function planLocation(vm: VirtualMachine, view: PairView): readonly Action[] {
  * server-side apply of the unchanged manifest would then conflict. The operator tolerates a reapplied manifest, so it gives those
  * fields up. It remains the manager of the fields that it has added, or an apply could remove them together with their parent.
  */
-export function planFieldRelease({
-  observed: { virtualMachine },
-  actions,
-}: VmFacts<"observed" | "actions">): Outcome | undefined {
-  if (virtualMachine === undefined || actions.some(patchesVm)) {
+export function planFieldRelease(facts: VmFacts<"observed" | "actions">): Outcome | undefined {
+  const { virtualMachine } = facts.observed;
+  if (virtualMachine === undefined || facts.actions.some(patchesVm)) {
     return undefined;
   }
   const { namespace = "", name, annotations, resourceVersion, managedFields: before = [] } = virtualMachine.metadata;

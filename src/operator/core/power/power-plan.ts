@@ -127,12 +127,8 @@ export function stopForRollback({ context, view }: PairFacts<"context" | "view">
 
 const BACKOFF_RECHECK_MS = 5_000;
 
-export function planPower({
-  context,
-  view,
-  stopFor,
-  handBack,
-}: PairFacts<"context" | "view" | "stopFor" | "handBack">): Outcome {
+export function planPower(facts: PairFacts<"context" | "view" | "stopFor" | "handBack">): Outcome {
+  const { context, view, stopFor, handBack } = facts;
   const { observed } = context;
   const check = handBack === undefined ? findRequestedCheck(observed, view) : handBack.check;
   const plan = decidePower(observed, view, { hold: stopFor, checksVolumes: check !== undefined });

@@ -20,11 +20,9 @@ export function planRoleChange(facts: PairFacts<"context" | "view" | "handBack" 
   return adoptRolePlan(planRoles(context.observed, view, { handBackTo: handBack?.node, switchover }));
 }
 
-export function noteRoles({
-  context: { observed },
-  view,
-  rolePlan,
-}: PairFacts<"context" | "view" | "rolePlan">): Outcome {
+export function noteRoles(facts: PairFacts<"context" | "view" | "rolePlan">): Outcome {
+  const { context, view, rolePlan } = facts;
+  const { observed } = context;
   const { primary, term, isInSync, notes } = view;
   // Another owner without a later term comes from a restored quorum, and counts only when both replicas are equal again.
   const isOwnerCurrent = primary !== undefined && (isInSync || term > (notes.owner?.term ?? 1));

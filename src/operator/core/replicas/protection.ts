@@ -28,11 +28,8 @@ import { NOTES_ANNOTATION, encodeNotes } from "../../../cluster/core/objects/gue
 import { isTrialVmi, deleteUnusedVmi } from "./instances.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 
-export function planProtection({
-  view,
-  readContext,
-  protect,
-}: VmFacts<"view" | "readContext" | "protect">): Outcome | undefined {
+export function planProtection(facts: VmFacts<"view" | "readContext" | "protect">): Outcome | undefined {
+  const { view, readContext, protect } = facts;
   return view && planPaired(readContext(), view, protect);
 }
 
@@ -65,11 +62,8 @@ export function reportSource({ observed, view, readContext }: VmFacts<"observed"
 }
 
 /** Stalls a VM from which no replica can be created: its GuestPair or VirtualMachine is lost, or its spec cannot be protected. */
-export function planUnusableSource({
-  observed,
-  view,
-  protect,
-}: VmFacts<"observed" | "view" | "protect">): Outcome | undefined {
+export function planUnusableSource(facts: VmFacts<"observed" | "view" | "protect">): Outcome | undefined {
+  const { observed, view, protect } = facts;
   const { guest } = observed;
   // The operator itself deletes the pair of a reserved VirtualMachine, which has never run; see sides/rebound-volume.ts.
   if ((isPairLost(observed, guest) || hasJustLostPair(observed, guest)) && !isReserved(observed)) {

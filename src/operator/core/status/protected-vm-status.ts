@@ -155,7 +155,7 @@ function omitReadyIfStopped(observed: Observed, status: ProtectedVmStatus): Prot
     : status;
 }
 
-/** A refusal does not hide a stall that puts data at risk. An operator of 0.2.0 also reads those from the condition. */
+/** Reports the API server's refusal, unless a stall puts data at risk. An operator of 0.2.0 reads those from the condition. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {
   return refusal === undefined ||
     ["PairLost", "LastCopy", "RestoreIncomplete", "StartFailed"].includes(findings.stalled?.reason ?? "")
@@ -186,7 +186,7 @@ function listGuestVerdicts(view: PairView | undefined, observed: Observed): Gues
   };
 }
 
-/** A failover needs the standby's disks, and its connection to the quorum. */
+/** Adds the standby's failure to the primary's condition, because a failover needs the standby's disks and quorum. */
 function addPeerFailure<Reason extends string>(
   condition: "DisksHealthy" | "QuorumReachable",
   verdict: Verdict<Reason>,
@@ -276,7 +276,7 @@ function encodeReport(
   };
 }
 
-/** Round trips fluctuate constantly. They alone must not cause status writes for a guest that takes no checkpoints. */
+/** Leaves out round trips for a guest without checkpoints. They fluctuate constantly, and alone must not cause status writes. */
 const encodeLinks = ({ links, checkpoint }: PairReport): NonNullable<ProtectedVmStatus["links"]> =>
   links.map(({ name, alive, carriesData, rttMs }) => ({
     name,

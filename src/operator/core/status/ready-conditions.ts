@@ -57,7 +57,7 @@ const discardIfStale = (ready: Verdict<ReadyReason>, stale: string | undefined):
     ? ready
     : { status: "Unknown", reason: "NotReported", message: stale };
 
-/** While another site runs the guest, the local sides keep attempting boots, which are refused. */
+/** Returns Ready for a VM that runs at another site. Its local sides keep attempting boots, which are refused. */
 function decideElsewhere(
   { view, deleting }: Findings,
   recovery: RecoveryReport | undefined,
@@ -68,7 +68,7 @@ function decideElsewhere(
     : undefined;
 }
 
-/** A primary that has stopped its superseded VM still reports itself as running alone. */
+/** True if the primary has stopped its superseded VM. It still reports itself as running alone. */
 const stopsAlone = ({ pair, isInSync }: PairView): boolean =>
   !isInSync && pair.spec.recovery?.whenSuperseded === "Stop";
 
@@ -89,7 +89,7 @@ function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict
     : addLostPort(decideReadyOf({ ...view, mode }, view.primary, findings), view.primary);
 }
 
-/** No client reaches such a VM until it has switched over. */
+/** Reports that the primary has lost its network port. No client reaches the VM until it has switched over. */
 function addLostPort(ready: Verdict<ReadyReason>, { report }: PairSide): Verdict<ReadyReason> {
   const lost = findLostPort(report);
   if (lost === undefined) {
@@ -174,7 +174,7 @@ function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findi
   return { status: "True", reason: "Protected", message: `${message}${formatBlankDisks(view)}${caveat}` };
 }
 
-/** A user who only applies a ProtectedVM never sees doctor's warning, and would find out after a takeover. */
+/** Warns of disks that are empty on one side. A user who never runs doctor would otherwise find out after a failover. */
 function formatBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
   const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
   return blank.length === 0
@@ -331,7 +331,7 @@ function explainLoss(primary: PairSide, { ending, report }: PairSide): string | 
   return isNewer && !isTrue(report.conditions, "InSync") ? "reports that it is not in sync" : undefined;
 }
 
-/** Both need it: the standby to take over, and the primary to continue without the standby. */
+/** Both sides need the quorum: the standby to take over, and the primary to continue without the standby. */
 const explainQuorumFailure = ({ node, report }: PairSide): string | undefined =>
   findQuorumFailure(report) && `${node} cannot use the quorum; see the condition QuorumReachable`;
 

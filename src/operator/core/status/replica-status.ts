@@ -22,7 +22,7 @@ export function encodeReplicas(view: PairView, unknownOn: readonly string[] = []
   return view.sides.some(({ report }) => report?.content !== undefined) ? { replicas } : {};
 }
 
-/** The time of a current replica advances with every report, and would cause a status write for each. */
+/** Leaves out the time of a current replica, which advances with every report, and would cause a status write for each. */
 function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
   const { primary, isInSync } = view;
   const content = readContent(view, side);
@@ -34,7 +34,7 @@ function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
   return { state, ...omitUndefined({ message, hasAllCommits, isDisputed, generation }), volumes };
 }
 
-/** A standby's last report does not show the commits that the VM has made without it, or may have made while its node is down. */
+/** Drops `hasAllCommits` if the VM runs alone or the side is down: its last report does not show later commits. */
 function readContent(view: PairView, side: PairSide): ReplicaContent | undefined {
   const content = side.report?.content;
   const isRunningAlone = findRunningSide(view) !== undefined && !view.isInSync;

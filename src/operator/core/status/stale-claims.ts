@@ -24,7 +24,7 @@ export function addStaleClaims(plan: Plan, observed: Observed, view: PairView | 
   return staleClaims.length === 0 ? plan : { ...plan, status: { ...plan.status, staleClaims } };
 }
 
-/** A VirtualMachine still names its own claims after their replica has moved, so a backup of it would take them. */
+/** Lists a VirtualMachine's own claims after their replica has moved. It still names them, so its backup would take them. */
 function listFormerClaims(observed: Observed, view: PairView): readonly string[] {
   const source = hasLeftOwnVolumes(observed, view) ? findSourceInUse(observed) : undefined;
   const claims = source === undefined ? [] : listOriginalClaims(observed, source, listWritableVolumes(source));
@@ -50,6 +50,6 @@ function mayBeCopied(view: PairView, side: PairSide): boolean {
     : copy === "current";
 }
 
-/** No proof will come from an agent before 0.3.0, or for a VM that was stopped under one. To wait would deny all its backups. */
+/** True for an agent before 0.3.0, or a VM that was stopped under one. To wait for its proof would deny all its backups. */
 const isUnprovable = ({ report }: PairSide): boolean =>
   report !== undefined && (report.checksVolumes !== true || report.role === "ended");
