@@ -14,6 +14,7 @@ import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { PrimaryDisks } from "../disks/primary-disks.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 import type { Guest } from "../guest/guest.ts";
+import { listMissingSectors } from "./missing-writes.ts";
 import { PrimaryChanges } from "./primary-changes.ts";
 import { StandbyChanges } from "./standby-changes.ts";
 import { type RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
@@ -330,6 +331,14 @@ test("a record that is distrusted while the last writes are being read is not of
   changes.reset();
   await opening;
   expect(changes.describe([disk]).positions).toEqual([]);
+});
+
+test("a sector that cannot be read does not count as lost", async () => {
+  const disk = await StandbyDisk.open({ id: "disk", path: imagePath() });
+  const sectors = [{ offset: 0, hash: 1 }];
+  expect(await listMissingSectors(disk, sectors)).toEqual([0]);
+  await disk.close();
+  expect(await listMissingSectors(disk, sectors)).toEqual([]);
 });
 
 test("a position is stored on request, as soon as its epoch is committed", async () => {
