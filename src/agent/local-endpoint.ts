@@ -196,13 +196,17 @@ export class LocalEndpoint {
         ? messageReply(202, "the volumes are released; the primary overwrites them")
         : messageReply(409, "this replica is not retired: /status shows report.isRetired on the host that has one");
     }
-    const blocker = action === "switchover" ? this.#control.findFailoverBlocker(guest) : undefined;
-    if (blocker !== undefined) {
-      return messageReply(409, blocker);
-    }
     const { accepted, message } =
-      action === "switchover" ? await runner.requestSwitchover() : runner.startEnded(action === "start-here");
+      action === "switchover" ? await this.#switchOver(guest, runner) : runner.startEnded(action === "start-here");
     return messageReply(accepted ? 202 : 409, message);
+  }
+
+  #switchOver(
+    guest: string,
+    runner: Pick<GuestRunner, "requestSwitchover">,
+  ): ReturnType<GuestRunner["requestSwitchover"]> {
+    const message = this.#control.findFailoverBlocker(guest);
+    return message === undefined ? runner.requestSwitchover() : Promise.resolve({ accepted: false, message });
   }
 
   #read(path: string): HttpReply {

@@ -1070,9 +1070,7 @@ export class SimulatedAgents {
     } else if (side.role === "standby" && this.#findQemu(pair, node) !== undefined) {
       this.replicaOf(pair.spec.guest, node).release(assign(pair, node).request.releasedTerm);
       side.wanted = undefined;
-      // Without the quorum, a standby whose primary is gone keeps asking for the VM.
-      const isAsking = isOwnerGone && record.peer === node && record.isInSync && this.#holdsState(pair, node);
-      side.state = isAsking ? "asking" : side.state.replace("asking", "waiting");
+      this.#markAsking(pair, { node, side, record }, isOwnerGone);
       this.#claimColdStart(pair, { node, side, record });
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
       this.#claimQemu(pair, node);
@@ -1083,6 +1081,16 @@ export class SimulatedAgents {
       this.#killUsedStandby(pair, node, side);
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, wanted: "standby" });
     }
+  }
+
+  /** Without the quorum, a standby whose primary is gone keeps asking for the VM. */
+  #markAsking(
+    pair: GuestPair,
+    { node, side, record }: { node: string; side: Side; record: Record },
+    isOwnerGone: boolean,
+  ): void {
+    const isAsking = isOwnerGone && record.peer === node && record.isInSync && this.#holdsState(pair, node);
+    side.state = isAsking ? "asking" : side.state.replace("asking", "waiting");
   }
 
   /** An agent that waits for a QEMU kills those in its pods that are not fresh; see agent/launch/pod-launcher.ts. */

@@ -29,11 +29,10 @@ export function planHolderNote(
   origin: string | undefined,
 ): GuestNotes["claimHolder"] {
   const { claimHolder, resize = {} } = view.notes;
-  const noted = view.sides.find(({ heldClaims }) => heldClaims !== undefined);
   if (origin !== undefined) {
-    return noted !== undefined && isTerminating(observed.protectedVm) ? claimHolder : undefined;
+    return view.sides.some(isNotedHolder) && isTerminating(observed.protectedVm) ? claimHolder : undefined;
   }
-  const before = noted ?? findUnnotedHolder(view);
+  const before = findPresentHolder(view);
   const inUse = [resize.applied, resize.previous].flatMap((each) => listAttachedClaims(each)).map(({ disk }) => disk);
   const held = [...(before?.heldClaims ?? [])].filter(([disk]) => inUse.includes(disk));
   // A disk that the VM has already must stay on its volume, even if a refused request names another claim.
@@ -48,8 +47,10 @@ export function planHolderNote(
   return { replica: holder.vmiName.name, claims };
 }
 
+const isNotedHolder = ({ heldClaims }: PairSide): boolean => heldClaims !== undefined;
+
 /** Release 0.4.0 could drop the note when the holder moved to another storage class. Its VMI still shows which claims it uses. */
-function findUnnotedHolder({ sides, notes }: PairView): PairSide | undefined {
+function findPresentHolder({ sides, notes }: PairView): PairSide | undefined {
   const attached = listAttachedClaims(notes.resize?.applied);
   const holders = sides.map((side) => {
     const volumes = side.isOrigin ? [] : readObjects(side.vmi?.spec, "volumes");
@@ -58,7 +59,7 @@ function findUnnotedHolder({ sides, notes }: PairView): PairSide | undefined {
     );
     return { ...side, heldClaims: new Map(used.map(({ disk, claim }) => [disk, claim])) };
   });
-  return holders.find(({ heldClaims }) => heldClaims.size > 0);
+  return sides.find(isNotedHolder) ?? holders.find(({ heldClaims }) => heldClaims.size > 0);
 }
 
 /** Prefers the owner, which needs no switchover. */
