@@ -8,6 +8,7 @@
  * - Waiting for a pod blocks nothing else: the wait ends when the engine exits or withdraws its request.
  */
 import { mkdirSync } from "node:fs";
+import { SerialQueue } from "../../lib/serial-queue.ts";
 import { messageOf } from "../../lib/failure.ts";
 import type {
   AgentMessage,
@@ -60,7 +61,7 @@ export class GuestSupply {
   #awaitedShape: GuestShape | undefined;
   /** The QEMU that was killed on request. */
   #failedPid: number | undefined;
-  #queue: Promise<void> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   constructor(options: GuestSupplyOptions) {
     this.#options = options;
@@ -111,7 +112,7 @@ export class GuestSupply {
 
   /** Resolves when all queued operations are done. */
   get settled(): Promise<void> {
-    return this.#queue;
+    return this.#queue.settled;
   }
 
   /**
@@ -257,10 +258,9 @@ export class GuestSupply {
 
   /** Runs after all previously queued operations. An error is reported and does not stop the queue. */
   #enqueue(work: () => Promise<void>): Promise<void> {
-    this.#queue = this.#queue.then(work).catch((error: unknown) => {
+    return this.#queue.run(work).catch((error: unknown) => {
       this.#recordError(error, "a QEMU operation for the engine failed");
     });
-    return this.#queue;
   }
 
   #recordError(error: unknown, message: string): string {

@@ -18,6 +18,7 @@
  * nothing else, so a node certificate grants no access to etcd. It is renewed with the same key, because etcd reads it only at
  * startup. The etcd rollout then restarts the members before the CA that they have read expires.
  */
+import { SerialQueue } from "../../lib/serial-queue.ts";
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
 import { SNAPSHOT_POLICY, SNAPSHOT_TLS_SECRET } from "../../api/snapshot-vault.ts";
@@ -206,7 +207,7 @@ class ReconcileLoop {
   readonly #task: () => Promise<void>;
   readonly #intervalMs: number;
   readonly #log: Log;
-  #running: Promise<void> = Promise.resolve();
+  readonly #runs = new SerialQueue();
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
 
@@ -218,15 +219,13 @@ class ReconcileLoop {
   }
 
   reconcile(): Promise<void> {
-    const next = this.#running.catch(() => undefined).then(() => (this.#isStopped ? undefined : this.#task()));
-    this.#running = next;
-    return next;
+    return this.#runs.run(() => (this.#isStopped ? undefined : this.#task()));
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
     clearTimeout(this.#timer);
-    await this.#running.catch(() => undefined);
+    await this.#runs.settled;
   }
 
   async #tick(): Promise<void> {

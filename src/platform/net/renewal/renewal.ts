@@ -7,6 +7,7 @@
  */
 import { once } from "node:events";
 import { connect, type TLSSocket } from "node:tls";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { RENEWAL_PROTOCOL } from "../../../lib/alpn.ts";
 import { present } from "../../../lib/assert.ts";
 import { isRenewalDue } from "../../../lib/certificate-expiry.ts";
@@ -81,7 +82,7 @@ export class CertificateRenewal {
   readonly #holder: Holder;
   readonly #relay = new RenewalRelay();
   readonly #warnedAtMs = new Map<string, number>();
-  #issuing: Promise<unknown> = Promise.resolve();
+  readonly #issuing = new SerialQueue();
 
   constructor(settings: RenewalSettings) {
     this.#settings = settings;
@@ -239,14 +240,12 @@ export class CertificateRenewal {
   /** One at a time, because each runs openssl. A bad request does not affect those that were relayed with it. */
   async #issue(request: RenewalRequest, rules: Omit<Issuer, "store">): Promise<RenewalResponse> {
     const { issuer, log } = this.#settings;
-    const issuing = this.#issuing
-      .then(() => respondToRequest(request, { ...rules, store: present(issuer, "the store of a CA") }))
+    const response = await this.#issuing
+      .run(() => respondToRequest(request, { ...rules, store: present(issuer, "the store of a CA") }))
       .catch((error: unknown): RenewalResponse => {
         this.#warn(`no certificate was issued: ${messageOf(error)}`);
         return { id: identifyRequest(request) };
       });
-    this.#issuing = issuing;
-    const response = await issuing;
     const identity = readCertificate(request.certPem)?.identity;
     const name = identity === undefined ? "a peer" : encodePeerUri(identity);
     if (response.grant !== undefined) {

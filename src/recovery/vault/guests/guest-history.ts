@@ -4,6 +4,7 @@
  */
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { type AgeSample, addAgeSample, type RpoDays } from "./rpo-days.ts";
 import type { BootVerdict } from "../machine/boot-verdict.ts";
 import { writeDurably } from "../store/durable-files.ts";
@@ -60,7 +61,7 @@ export class GuestHistory {
   #days: RpoDays;
   #writtenDays: RpoDays;
   #events: readonly HistoryEvent[];
-  #saved: Promise<void> = Promise.resolve();
+  readonly #saves = new SerialQueue();
 
   private constructor(directory: string, days: RpoDays, events: readonly HistoryEvent[]) {
     this.#directory = directory;
@@ -117,9 +118,7 @@ export class GuestHistory {
 
   /** Called periodically and at shutdown. Data lost in a crash is a gap in the report. */
   save(): Promise<void> {
-    const saving = this.#saved.then(() => this.#write()); // A vault that stops may be in the middle of another save.
-    this.#saved = saving.catch(() => undefined);
-    return saving;
+    return this.#saves.run(() => this.#write()); // A vault that stops may be in the middle of another save.
   }
 
   async #write(): Promise<void> {

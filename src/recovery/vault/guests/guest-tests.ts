@@ -5,6 +5,7 @@
 import { rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import type { VaultConfig } from "../../api/vault-config.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { TestEvent } from "./guest-history.ts";
@@ -44,7 +45,7 @@ export class GuestTests {
   readonly #timer: NodeJS.Timeout;
   /** The guest of each running or waiting test, in order. */
   readonly #queued: VaultGuest[] = [];
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #isScheduled = false;
 
   constructor(options: GuestTestsOptions) {
@@ -65,9 +66,9 @@ export class GuestTests {
   /** Tests this point, and earlier ones if it does not boot. Requests run in order. */
   test(guest: VaultGuest, point: StoredPoint, onProgress: OnProgress, signal?: AbortSignal): Promise<TestEvent> {
     const signals = [this.#shutdown.signal, ...(signal === undefined ? [] : [signal])];
-    const tested = this.#queue.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
+    const tested = this.#queue.run(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
     this.#queued.push(guest);
-    this.#queue = tested.catch(() => undefined).then(() => this.#queued.shift());
+    void this.#queue.run(() => this.#queued.shift());
     return tested;
   }
 
@@ -129,7 +130,7 @@ export class GuestTests {
   async close(): Promise<void> {
     clearInterval(this.#timer);
     this.#shutdown.abort(new Error("the vault is shutting down"));
-    await this.#queue;
+    await this.#queue.settled;
   }
 
   get #directory(): string {

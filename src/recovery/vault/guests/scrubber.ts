@@ -2,6 +2,7 @@
  * Scrubber: reads points to find damage on the vault's disk, on a schedule or on request, one guest at a time. Every
  * new point would inherit damage of the latest one, so in that case a full copy is requested.
  */
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import type { VaultConfig } from "../../api/vault-config.ts";
 import type { VerifyProgress, VerifyResult } from "../store/verification.ts";
 import { isTestDue } from "./test-plan.ts";
@@ -17,7 +18,7 @@ export class PointScrubber {
   readonly #timer: NodeJS.Timeout;
   /** When the schedule last chose a guest, so that one whose store cannot be read does not keep the others waiting. */
   readonly #chosenAtMs = new Map<VaultGuest, number>();
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   constructor(config: () => VaultConfig, listGuests: () => readonly VaultGuest[]) {
     this.#config = config;
@@ -26,9 +27,7 @@ export class PointScrubber {
   }
 
   verify(guest: VaultGuest, onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
-    const verified = this.#queue.then(() => this.#verify(guest, onProgress));
-    this.#queue = verified.catch(() => undefined);
-    return verified;
+    return this.#queue.run(() => this.#verify(guest, onProgress));
   }
 
   /** Verifies all guests that are due. */
@@ -47,7 +46,7 @@ export class PointScrubber {
   async close(): Promise<void> {
     clearInterval(this.#timer);
     this.#shutdown.abort(new Error("the vault is shutting down"));
-    await this.#queue;
+    await this.#queue.settled;
   }
 
   #isDue(guest: VaultGuest): boolean {

@@ -4,6 +4,7 @@
  */
 import { randomUUID } from "node:crypto";
 import { dirname } from "node:path";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import {
   findClusterFailback,
@@ -78,7 +79,7 @@ export class VaultGuest implements PointSink {
   /** True while a run is being prepared, read into a point or removed. The record may not name that run yet. */
   isChangingRun = false;
   #record: GuestRecord;
-  #written: Promise<void> = Promise.resolve();
+  readonly #recordWrites = new SerialQueue();
   #courier: ActiveCourier | undefined;
   #term = 0;
   /** The uid in the hello of that term. A cluster that fails the guest back has a uid and terms of its own. */
@@ -209,15 +210,13 @@ export class VaultGuest implements PointSink {
 
   /** Updates are serialized. Resolves when this one is durable. */
   updateRecord(update: (record: GuestRecord) => GuestRecord): Promise<void> {
-    const next = this.#written.then(async () => {
+    return this.#recordWrites.run(async () => {
       const record = update(this.#record);
       if (record !== this.#record) {
         await writeGuestRecord(this.directory, record);
         this.#record = record;
       }
     });
-    this.#written = next.catch(() => undefined);
-    return next;
   }
 
   /**
@@ -492,7 +491,7 @@ export class VaultGuest implements PointSink {
 
   async close(): Promise<void> {
     await this.closeStores();
-    await this.#written;
+    await this.#recordWrites.settled;
     await this.history.save();
   }
 }

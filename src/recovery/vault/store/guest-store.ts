@@ -15,6 +15,7 @@
  * - `disk` is the index in `disks`; for a PointReader, in that point's own `disks`.
  * - Send {@link summaryOf} a point, not the point: the wire protocol rejects unknown fields.
  */
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { openChecksums } from "./checksums.ts";
 import { FreeSpace, growthPerDay } from "./free-space.ts";
@@ -92,7 +93,7 @@ export class GuestStore {
   #refusal: VaultStoreFailure | undefined;
   /** Bytes written since the sizes of the open layers were checked. */
   #unsizedBytes = 0;
-  #lastChange: Promise<unknown> = Promise.resolve();
+  readonly #changeQueue = new SerialQueue();
   #closed: Promise<void> | undefined;
 
   private constructor(parts: StoreParts, options: StoreOptions) {
@@ -362,7 +363,7 @@ export class GuestStore {
 
   async #close(): Promise<void> {
     await this.#compactor.stop(); // First, because a point may be waiting for merges.
-    await this.#lastChange;
+    await this.#changeQueue.settled;
     await Promise.all(this.#layers.disks.map(({ writes }) => writes.barrier()));
     this.#refusal ??= new VaultStoreFailure("StoreBroken", "the store is closed; open it again");
     await this.#compactor.stop(); // That point has started another pass.
@@ -423,9 +424,7 @@ export class GuestStore {
   }
 
   #enqueue<Result>(change: () => Promise<Result>): Promise<Result> {
-    const done = this.#lastChange.then(change).catch(rethrow);
-    this.#lastChange = done.catch(() => undefined);
-    return done;
+    return this.#changeQueue.run(change).catch(rethrow);
   }
 
   /** Throws StoreFull when even merging frees no space. */

@@ -1,6 +1,7 @@
 /** The manifests of a store's points, on disk and cached in memory. Changes are serialized. */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import {
   ignoreMissing,
   listCompleteFiles,
@@ -16,7 +17,7 @@ const SUBDIRECTORY = "points";
 export class PointFiles {
   readonly #directory: string;
   #points: readonly PointManifest[];
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   private constructor(directory: string, points: readonly PointManifest[]) {
     this.#directory = directory;
@@ -43,14 +44,14 @@ export class PointFiles {
   }
 
   add(point: PointManifest): Promise<void> {
-    return this.#enqueue(async () => {
+    return this.#queue.run(async () => {
       await this.#write(point);
       this.#points = [...this.#points, point];
     });
   }
 
   change(number: number, changed: (point: PointManifest) => PointManifest): Promise<void> {
-    return this.#enqueue(async () => {
+    return this.#queue.run(async () => {
       const point = changed(this.find(number));
       await this.#write(point);
       this.#points = this.#points.map((each) => (each.number === number ? point : each));
@@ -58,7 +59,7 @@ export class PointFiles {
   }
 
   remove(numbers: readonly number[]): Promise<void> {
-    return this.#enqueue(async () => {
+    return this.#queue.run(async () => {
       this.#points = this.#points.filter(({ number }) => !numbers.includes(number));
       await removeDurably(numbers.map((number) => join(this.#directory, SUBDIRECTORY, pointFile(number))));
     });
@@ -66,12 +67,6 @@ export class PointFiles {
 
   async #write(point: PointManifest): Promise<void> {
     await writeDurably(join(this.#directory, SUBDIRECTORY, pointFile(point.number)), encodeStoreFile(point));
-  }
-
-  #enqueue(change: () => Promise<void>): Promise<void> {
-    const done = this.#queue.then(change);
-    this.#queue = done.catch(() => undefined);
-    return done;
   }
 }
 

@@ -8,6 +8,7 @@ import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { mkdir, open, readFile, unlink } from "node:fs/promises";
 import { dirname } from "node:path";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { hasErrorCode } from "../../../lib/failure.ts";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -72,7 +73,7 @@ const decodeMap = (text: string | undefined, diskBytes: number): DirtyMap | unde
 export class ChangeFile {
   readonly #path: string;
   readonly #log: Log;
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #isListed = false;
   #hasWarned = false;
 
@@ -139,7 +140,7 @@ export class ChangeFile {
   }
 
   #enqueue(change: () => Promise<void>): Promise<boolean> {
-    const done = this.#queue.then(change).then(
+    return this.#queue.run(change).then(
       () => true,
       (error: unknown) => {
         if (!this.#hasWarned) {
@@ -150,7 +151,5 @@ export class ChangeFile {
         return false;
       },
     );
-    this.#queue = done;
-    return done;
   }
 }

@@ -7,6 +7,7 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { UnmirroredWrites } from "../../../platform/qemu/unmirrored-writes.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
@@ -63,7 +64,7 @@ export class PrimaryChanges {
   /** False while QEMU's bitmaps may have writes that the record lacks. */
   #isComplete = false;
   #lossCount = 0;
-  #queue: Promise<void> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #collected: Promise<void> = Promise.resolve();
   #query: Query | undefined;
   #activityLog: ActivityLog | undefined;
@@ -275,10 +276,9 @@ export class PrimaryChanges {
   }
 
   #enqueue(work: () => Promise<void>): Promise<void> {
-    this.#queue = this.#queue.then(work).catch((error: unknown) => {
+    return this.#queue.run(work).catch((error: unknown) => {
       this.#options.log.debug({ error }, "cannot update the change record for the next engine");
     });
-    return this.#queue;
   }
 
   // Sessions.

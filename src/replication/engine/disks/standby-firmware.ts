@@ -1,4 +1,5 @@
 /** The standby's firmware state. It is stored in the files of the waiting QEMU and its swtpm, from which the VM can boot here. */
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import {
   FIRMWARE_PARTS,
   type FirmwareFiles,
@@ -18,7 +19,7 @@ export class StandbyFirmware {
   readonly #files: FirmwareFiles;
   #state: FirmwareState = {};
   #stored: FirmwareState = {};
-  #writing: Promise<unknown> = Promise.resolve();
+  readonly #writes = new SerialQueue();
   #permission: Promise<void> = Promise.resolve();
   /** Set while the files are behind because a write has failed. */
   failure: StandbyDiskFailure | undefined;
@@ -49,9 +50,7 @@ export class StandbyFirmware {
 
   /** Resolves when the current state is durable. It repeats a write that has failed. */
   settle(): Promise<void> {
-    const written = this.#writing.then(() => this.#store());
-    this.#writing = written.catch(() => undefined);
-    return written;
+    return this.#writes.run(() => this.#store());
   }
 
   async #store(): Promise<void> {

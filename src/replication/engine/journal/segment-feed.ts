@@ -8,6 +8,7 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { encodeDiskWrite, encodeDiskZero } from "../../core/frames.ts";
 import type {
   FreezeResult,
@@ -98,7 +99,7 @@ export class SegmentFeed {
   #copySegment = Infinity;
   #interval: WriteInterval;
   #writes: SegmentLog;
-  #sendQueue: Promise<void> = Promise.resolve();
+  readonly #sendQueue = new SerialQueue();
   #isClosed = false;
   /** The number of the first segment that ends in the pair's current session. */
   #firstOfSession = 1;
@@ -165,8 +166,8 @@ export class SegmentFeed {
     this.#segments.push(segment);
     this.#discard(this.#segments.splice(0, Math.max(0, this.#segments.length - SEGMENTS_MAX)));
     this.#withFirmware((disk) => {
-      this.#sendQueue = this.#sendQueue
-        .then(() => this.#sendCut(segment, disk))
+      this.#sendQueue
+        .run(() => this.#sendCut(segment, disk))
         .catch((error: unknown) => {
           this.#options.end(messageOf(error));
         });

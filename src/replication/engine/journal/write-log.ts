@@ -10,6 +10,7 @@ import { randomBytes } from "node:crypto";
 import { type FileHandle, mkdir, open, readdir, rm, rmdir, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import type { FrameParts } from "../../core/frames.ts";
 import type { SourceSegment } from "../../core/journal/source-port.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -55,7 +56,7 @@ export class WriteLog {
   /** A directory of this instance alone, because its successor may start before its files are removed. */
   readonly #directory: string;
   readonly #log: Log;
-  #requests: Promise<unknown>;
+  readonly #requests = new SerialQueue();
   #bytesMax: number;
   /** Sequence number for the names of log files. */
   #count = 0;
@@ -68,7 +69,6 @@ export class WriteLog {
     this.#log = log;
     this.limits = limits;
     this.#bytesMax = limits.bytesMax;
-    this.#requests = Promise.resolve();
     void this.request(async () => {
       await removeWriteLogs(directory);
       await mkdir(this.#directory, { recursive: true, mode: 0o700 });
@@ -88,12 +88,10 @@ export class WriteLog {
 
   /** Runs file operations one after the other. Resolves with undefined if this one failed. */
   request<Result>(work: () => Promise<Result>): Promise<Result | undefined> {
-    const result = this.#requests.then(work).catch((error: unknown) => {
+    return this.#requests.run(work).catch((error: unknown) => {
       this.#log.warn({ error, directory: this.#directory }, "the disk for the logs of recovery points failed");
       return undefined;
     });
-    this.#requests = result;
-    return result;
   }
 
   /** The capacity of all logs together. */

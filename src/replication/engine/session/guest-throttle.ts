@@ -11,6 +11,7 @@
  * everywhere, and ends with this process. A throttled guest is paused for at least HOLD_MS at a time.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { present } from "../../../lib/assert.ts";
 import { allocateState, type Checkpointer, CheckpointFailure } from "../../../platform/qemu/device-state.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
@@ -50,7 +51,7 @@ export class GuestThrottle {
   readonly #options: ThrottleOptions;
   /** Receives the device state that each stop captures, which is never read. */
   #state: Buffer | undefined;
-  #lastStop: Promise<unknown> = Promise.resolve();
+  readonly #stops = new SerialQueue();
   #pausedMs = 0;
   #stoppedAtMs: number | undefined;
   #slowdown = 0;
@@ -123,9 +124,7 @@ export class GuestThrottle {
 
   /** Stops the guest after all earlier stops have ended, and returns how long it was paused. */
   #stop(holdMs: number): Promise<number> {
-    const stopped = this.#lastStop.then(() => this.#stopNow(holdMs));
-    this.#lastStop = stopped.catch(() => undefined);
-    return stopped;
+    return this.#stops.run(() => this.#stopNow(holdMs));
   }
 
   async #stopNow(holdMs: number): Promise<number> {

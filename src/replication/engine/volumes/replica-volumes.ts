@@ -3,6 +3,7 @@
  * and maintains the record from the moment that this engine lets anything write to them.
  */
 import { randomUUID } from "node:crypto";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import type { EngineContent } from "../../core/engine-content.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { messageOf } from "../../../lib/failure.ts";
@@ -67,8 +68,8 @@ export class ReplicaVolumes {
   #identified: Promise<unknown> = Promise.resolve();
   #stored: ReplicaRecord | undefined;
   /** Writes of the record and refreshes of its samples each run one at a time. */
-  #writes: Promise<unknown> = Promise.resolve();
-  #refreshes: Promise<unknown> = Promise.resolve();
+  readonly #writes = new SerialQueue();
+  readonly #refreshes = new SerialQueue();
   #nextWrite: Promise<void> | undefined;
   #requiredWrite: Promise<void> | undefined;
   #requiredStore: Promise<void> | undefined;
@@ -213,7 +214,7 @@ export class ReplicaVolumes {
   /** Checks the volumes of a QEMU that was just attached, or checks them again. Rejects if they cannot be read. */
   async inspect(volumes: readonly ReplicaVolume[]): Promise<void> {
     this.#trackers = undefined;
-    await this.#writes;
+    await this.#writes.settled;
     const onNode = this.#derived ?? (await this.#files.readOnNode());
     const { replica, claims, log } = this.#options;
     const input = { replica, files: this.#files, volumes, onNode, claims: claims?.() };
@@ -224,10 +225,10 @@ export class ReplicaVolumes {
 
   /** Stops maintaining the record until the next inspection, because a restore or failback may replace it meanwhile. */
   async release(): Promise<void> {
-    await this.#writes;
+    await this.#writes.settled;
     if (this.#trackers !== undefined) {
       this.#trackers = this.#inspection = undefined;
-      await this.#writes; // Another one may have begun.
+      await this.#writes.settled; // Another one may have begun.
     }
   }
 
@@ -357,14 +358,14 @@ export class ReplicaVolumes {
   async close(vm: "running" | "stopped" | "unknown"): Promise<void> {
     const trackers = [...(this.#trackers?.values() ?? [])];
     const store = async (): Promise<void> => {
-      await this.#refreshes;
+      await this.#refreshes.settled;
       for (const tracker of trackers) {
         await tracker.close(vm === "running");
       }
       await this.#store();
     };
     // A pod's volumes can no longer be reached once its QEMU has exited. The stored record is still true then.
-    const stored = vm === "unknown" || trackers.length === 0 ? this.#writes : store().catch(() => undefined);
+    const stored = vm === "unknown" || trackers.length === 0 ? this.#writes.settled : store().catch(() => undefined);
     await firstWithin(STORE_TIMEOUT_MS, [stored]);
   }
 
@@ -460,8 +461,7 @@ export class ReplicaVolumes {
   /** Errors are ignored, because the samples that remain are still valid. */
   #refresh(refresh = (tracker: VolumeTracker): Promise<void> => tracker.refresh(this.#awaitWrites)): Promise<unknown> {
     const trackers = [...(this.#trackers?.values() ?? [])];
-    this.#refreshes = this.#refreshes.then(() => Promise.allSettled(trackers.map(refresh)));
-    return this.#refreshes;
+    return this.#refreshes.run(() => Promise.allSettled(trackers.map(refresh)));
   }
 
   #encode(): ReplicaRecord {
@@ -486,11 +486,10 @@ export class ReplicaVolumes {
 
   /** Resolves when the record is durable as it is now, or as it was later. */
   #store(): Promise<void> {
-    this.#nextWrite ??= this.#writes.then(() => {
+    this.#nextWrite ??= this.#writes.run(() => {
       this.#nextWrite = undefined;
       return this.#write();
     });
-    this.#writes = this.#nextWrite.catch(() => undefined);
     return this.#nextWrite;
   }
 
