@@ -5,9 +5,9 @@
  * connection to an API server that lost power must be dropped within a fraction of a second, along with the idle
  * connections to the same host. It never retries.
  */
-import { Agent, request as requestHttps, type RequestOptions } from "node:https";
+import { Agent, type RequestOptions } from "node:https";
 import { messageOf } from "../../lib/failure.ts";
-import { startLateTimer } from "../telemetry/late-timer.ts";
+import { sendBoundedRequest } from "../net/bounded-request.ts";
 import type { Access, AccessSource } from "./access.ts";
 import { resolvePath } from "./server-access.ts";
 
@@ -55,53 +55,18 @@ export class LeaseClient {
     this.#agent.destroy();
   }
 
-  #exchange(request: LeaseRequest, access: Access, timeoutMs: number): Promise<LeaseReply> {
+  async #exchange(request: LeaseRequest, access: Access, timeoutMs: number): Promise<LeaseReply> {
     const agent = this.#agent;
-    const text = encodeBody(request);
-    return new Promise((resolve) => {
-      let isSent = false;
-      const fail = (why: string): void => {
-        stopTimer();
-        resolve({ tag: "failed", mayBeApplied: isSent, why: `API server at ${access.server.host}: ${why}` });
-        outgoing.destroy();
-      };
-      const outgoing = requestHttps(this.#urlOf(request, access.server), {
-        ...optionsOf(request, access, text),
-        agent,
-      });
-      const stopTimer = startLateTimer(timeoutMs, () => {
-        fail(`no response within ${Math.round(timeoutMs)} ms`);
-        this.#resetConnections(agent);
-      });
-      outgoing.on("error", (error) => fail(error.message));
-      outgoing.on("response", (response) => {
-        let responseText = "";
-        response.setEncoding("utf8");
-        response.on("data", (chunk: string) => {
-          responseText += chunk;
-          if (responseText.length > responseLengthMax) {
-            fail("the response is too long");
-          }
-        });
-        response.on("error", (error) => fail(error.message));
-        response.on("end", () => {
-          stopTimer();
-          resolve({ tag: "answered", status: response.statusCode ?? 0, body: parseBody(responseText) });
-        });
-      });
-      // The request can reach the server only after the TLS handshake.
-      outgoing.on("socket", (socket) => {
-        const markSent = (): void => {
-          isSent = true;
-        };
-        if (socket.connecting) {
-          socket.once("secureConnect", markSent);
-        } else {
-          markSent();
-        }
-      });
-      outgoing.end(text);
-    });
+    const body = encodeBody(request);
+    const options = { ...optionsOf(request, access, body), agent, body, timeoutMs, responseLengthMax };
+    const reply = await sendBoundedRequest(this.#urlOf(request, access.server), options);
+    if (reply.tag === "answered") {
+      return { tag: "answered", status: reply.status, body: parseBody(reply.text) };
+    }
+    if (reply.isTimeout) {
+      this.#resetConnections(agent);
+    }
+    return { tag: "failed", mayBeApplied: reply.isSent, why: `API server at ${access.server.host}: ${reply.why}` };
   }
 
   #urlOf(request: LeaseRequest, server: URL): URL {

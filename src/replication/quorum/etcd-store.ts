@@ -16,14 +16,14 @@
  * Protect etcd with client certificates from its own CA. If it is shared, reserve the prefix for a user with a
  * dedicated role (etcd-login.ts), because the gateway does not map a certificate's common name to a user.
  */
-import { Agent as HttpAgent, request as requestHttp } from "node:http";
-import { Agent as HttpsAgent, request as requestHttps } from "node:https";
+import { Agent as HttpAgent } from "node:http";
+import { Agent as HttpsAgent } from "node:https";
 import { createSecureContext } from "node:tls";
 import { messageOf } from "../../lib/failure.ts";
 import { parseQuorumRecord } from "./client/quorum-wire.ts";
 import type { QuorumRecord } from "../core/quorum-record.ts";
 import { firstWithin } from "../../platform/telemetry/sleep.ts";
-import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
+import { sendBoundedRequest } from "../../platform/net/bounded-request.ts";
 import { findEtcdRemedy } from "./etcd-remedies.ts";
 import { EtcdLogin, type EtcdUserFiles, LOGIN_PATH } from "./etcd-login.ts";
 import { StoreFailure, type RecordStore, type SetOutcome, type StoredRecord } from "./record-store.ts";
@@ -285,54 +285,22 @@ export class EtcdStore implements RecordStore {
     }
   }
 
-  #post(url: URL, body: string, timeoutMs: number, token = ""): Promise<Attempt> {
-    return new Promise((resolve) => {
-      let isSent = false;
-      const fail = (why: string, mayBeApplied = isSent): void => {
-        stopTimer();
-        resolve({ tag: "failed", mayBeApplied, why: `etcd at ${url.host}: ${why}` });
-        request.destroy();
-      };
-      const isHttps = url.protocol === "https:";
-      const request = (isHttps ? requestHttps : requestHttp)(url, {
-        method: "POST",
-        agent: isHttps ? this.#https : this.#http,
-        headers: {
-          "content-type": "application/json",
-          "content-length": Buffer.byteLength(body),
-          ...(token === "" ? {} : { authorization: token }),
-        },
-      });
-      const stopTimer = startLateTimer(timeoutMs, () => fail(`no response within ${Math.round(timeoutMs)} ms`));
-      request.on("error", (error) => fail(error.message));
-      request.on("response", (response) => {
-        let text = "";
-        response.setEncoding("utf8");
-        response.on("data", (chunk: string) => {
-          text += chunk;
-          if (text.length > RESPONSE_BYTES_MAX) {
-            fail("the response is too long");
-          }
-        });
-        response.on("error", (error) => fail(error.message));
-        response.on("end", () => {
-          stopTimer();
-          resolve(decodeResponse(url, response.statusCode ?? 0, text));
-        });
-      });
-      // "Sent" means that the request may have reached the member, which is impossible before the socket connects.
-      request.on("socket", (socket) => {
-        const markSent = (): void => {
-          isSent = true;
-        };
-        if (socket.connecting) {
-          socket.once(isHttps ? "secureConnect" : "connect", markSent);
-        } else {
-          markSent();
-        }
-      });
-      request.end(body);
+  async #post(url: URL, body: string, timeoutMs: number, token = ""): Promise<Attempt> {
+    const reply = await sendBoundedRequest(url, {
+      method: "POST",
+      agent: url.protocol === "https:" ? this.#https : this.#http,
+      headers: {
+        "content-type": "application/json",
+        "content-length": Buffer.byteLength(body),
+        ...(token === "" ? {} : { authorization: token }),
+      },
+      body,
+      timeoutMs,
+      responseLengthMax: RESPONSE_BYTES_MAX,
     });
+    return reply.tag === "answered"
+      ? decodeResponse(url, reply.status, reply.text)
+      : { tag: "failed", mayBeApplied: reply.isSent, why: `etcd at ${url.host}: ${reply.why}` };
   }
 }
 
