@@ -17,17 +17,15 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, readdirSync, rmSync, statSync } from "node:fs";
 import { copyFile, truncate } from "node:fs/promises";
-import { connect } from "node:net";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../lib/assert.ts";
 import type { FoundGuest, GuestAssignment, GuestShape, QemuOrigin } from "../../replication/core/assignment.ts";
-import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { removeIoThreads } from "../../platform/qemu/io-threads.ts";
+import { waitForMonitor } from "../../platform/qemu/starting-monitor.ts";
 import { listTpmArguments, startSwtpm } from "../../platform/qemu/swtpm.ts";
 import { LaunchFailure, type GuestLauncher, type LaunchedGuest } from "./guest-launcher.ts";
 import {
-  hasBusyThread,
   isAlive,
   killProcess,
   listEnvironments,
@@ -68,9 +66,6 @@ const TPM_MARKER = "TWINRUN_TPM";
 const SOCKET_PATH_BYTES_MAX = 107;
 const LONGEST_SOCKET_NAME = "qmp-migration-in.sock";
 const START_TIMEOUT_MS = 30_000;
-const SOCKET_POLL_MS = 5;
-/** A QEMU that is still busy after this time is probed anyway. */
-const SETTLE_MS = 5_000;
 const POLL_MS = 500;
 const LOG_BYTES_MAX = 4 * 1024 * 1024;
 const POLLS_PER_LOG_CHECK = 20;
@@ -153,7 +148,7 @@ export class LocalLauncher implements GuestLauncher {
       await this.kill(guest);
       throw error;
     }
-    const started = identity ?? (await this.#throwStartFailure(guest, child));
+    const started = present(identity, "a QEMU that responds has a process");
     const launched: LaunchedGuest = { found: this.#toFoundGuest(guest, started, as), qemu, disks };
     this.#known.set(guest, launched);
     child.once("exit", () => this.#poll());
@@ -256,46 +251,27 @@ export class LocalLauncher implements GuestLauncher {
     }
   }
 
-  /**
-   * QEMU opens its monitor early and sends the greeting from a separate thread, but the main thread executes commands
-   * only once the machine is built. The probe occupies the monitor briefly; the next client waits in the backlog.
-   */
+  /** The connection occupies the monitor briefly; the next client waits in the backlog. */
   async #waitForMonitor(guest: string, binary: string, child: ChildProcess): Promise<void> {
-    let spawnError: Error | undefined;
-    child.once("error", (error) => {
-      spawnError = error;
-    });
-    const deadlineMs = monotonicMs() + START_TIMEOUT_MS;
-    const qmpPath = this.#pathOf(guest, "qmp.sock");
-    // QEMU hands its monitor to another thread while it starts. If a client connects just then, both threads accept, and the main
-    // thread hangs in accept(). The hand-over is done once all threads sleep.
-    const settledMs = monotonicMs() + SETTLE_MS;
-    const isBusy = (): boolean => child.pid !== undefined && monotonicMs() < settledMs && hasBusyThread(child.pid);
-    while (!existsSync(qmpPath) || isBusy() || !(await probeMonitor(qmpPath, deadlineMs))) {
-      await sleep(SOCKET_POLL_MS);
-      if (spawnError !== undefined) {
-        const message = `cannot run ${binary} (${spawnError.message}): install QEMU or correct qemu.binary of VM ${guest}`;
-        throw new LaunchFailure({ code: "BinaryMissing", binary }, message, { cause: spawnError });
+    const start = await waitForMonitor(child, this.#pathOf(guest, "qmp.sock"), START_TIMEOUT_MS);
+    const logPath = this.#pathOf(guest, "qemu.log");
+    switch (start.tag) {
+      case "connected":
+        return start.qmp.close();
+      case "notRun": {
+        const message = `cannot run ${binary} (${start.cause.message}): install QEMU or correct qemu.binary of VM ${guest}`;
+        throw new LaunchFailure({ code: "BinaryMissing", binary }, message, { cause: start.cause });
       }
-      if (child.exitCode !== null || child.signalCode !== null) {
-        await this.#throwStartFailure(guest, child);
+      case "exited": {
+        const [{ status }, lastLines] = [start, readLastLines(logPath)];
+        const message = `QEMU of ${guest} ended with ${status} while starting; correct qemu.args. Its last output (full log in ${logPath}): ${lastLines}`;
+        throw new LaunchFailure({ code: "EndedAtStart", status, lastLines }, message);
       }
-      if (monotonicMs() > deadlineMs) {
-        const message = `QEMU of ${guest} did not respond on its monitor within ${START_TIMEOUT_MS / 1000} s; see ${this.#pathOf(guest, "qemu.log")}`;
-        throw new LaunchFailure({ code: "StartTimedOut", afterMs: START_TIMEOUT_MS }, message);
+      case "timedOut": {
+        const message = `QEMU of ${guest} did not respond on its monitor within ${START_TIMEOUT_MS / 1000} s; see ${logPath}`;
+        throw new LaunchFailure({ code: "StartTimedOut", afterMs: START_TIMEOUT_MS }, message, { cause: start.cause });
       }
     }
-  }
-
-  async #throwStartFailure(guest: string, child: ChildProcess): Promise<never> {
-    if (child.exitCode === null && child.signalCode === null) {
-      await new Promise((resolve) => child.once("exit", resolve));
-    }
-    const path = this.#pathOf(guest, "qemu.log");
-    const lastLines = readLastLines(path);
-    const status = child.signalCode ?? `status ${child.exitCode ?? "unknown"}`;
-    const message = `QEMU of ${guest} ended with ${status} while starting; correct qemu.args. Its last output (full log in ${path}): ${lastLines}`;
-    throw new LaunchFailure({ code: "EndedAtStart", status, lastLines }, message);
   }
 
   async #killStrays(guest: string, except: ProcessIdentity | undefined): Promise<void> {
@@ -354,27 +330,6 @@ export class LocalLauncher implements GuestLauncher {
 
 function readMarkedGuest({ environment }: MarkedProcess): string {
   return environment.find((entry) => entry.startsWith("TWINRUN_GUEST="))?.slice("TWINRUN_GUEST=".length) ?? "";
-}
-
-/** False when the socket was closed without a response. */
-function probeMonitor(qmpPath: string, deadlineMs: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(qmpPath);
-    let received = "";
-    socket.setTimeout(Math.max(1, deadlineMs - monotonicMs()), () => socket.destroy());
-    socket.once("connect", () => {
-      socket.write('{"execute":"qmp_capabilities"}\n');
-    });
-    socket.on("data", (chunk) => {
-      received += chunk.toString("latin1");
-      if (received.includes('"return"')) {
-        resolve(true);
-        socket.destroy();
-      }
-    });
-    socket.once("error", () => undefined);
-    socket.once("close", () => resolve(false));
-  });
 }
 
 const LAST_LINES = 5;

@@ -12,6 +12,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../../../lib/failure.ts";
 import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
+import { type MonitorStart, waitForMonitor } from "../../../platform/qemu/starting-monitor.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { type RunTpm, startRunTpm } from "./run-tpm.ts";
@@ -66,25 +67,28 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
   closeSync(output);
   tpm?.channel.destroy();
   child.unref();
-  const controller = new AbortController();
-  const exited = new Promise<never>((_resolve, reject) => {
-    child.once("error", (cause) => {
-      const message = `${binary} cannot be run (${cause.message}): install QEMU, or set qemu to its path in the vault's configuration`;
-      reject(new QemuStartFailure({ code: "QemuNotStarted" }, message, { cause }));
-    });
-    child.once("exit", (status, signal) => {
-      const message = `QEMU exited with ${signal ?? `status ${status ?? 0}`} at startup: ${readRecoveryQemuLog(directory)}`;
-      reject(new QemuStartFailure({ code: "QemuNotStarted" }, message));
-    });
-  });
-  exited.catch(() => {
-    controller.abort();
-    tpm?.child.kill();
-  });
+  for (const event of ["error", "exit"]) {
+    child.once(event, () => tpm?.child.kill());
+  }
   writeFileSync(pidOf(directory), String(child.pid ?? 0), { mode: 0o600 });
-  const connected = connectWithRetry(monitorOf(directory), { withinMs: START_TIMEOUT_MS, signal: controller.signal });
-  connected.catch(() => undefined);
-  return Promise.race([connected, exited]);
+  return requireMonitor(await waitForMonitor(child, monitorOf(directory), START_TIMEOUT_MS), launch);
+}
+
+function requireMonitor(start: MonitorStart, { binary, directory }: QemuLaunch): QmpClient {
+  switch (start.tag) {
+    case "connected":
+      return start.qmp;
+    case "notRun": {
+      const message = `${binary} cannot be run (${start.cause.message}): install QEMU, or set qemu to its path in the vault's configuration`;
+      throw new QemuStartFailure({ code: "QemuNotStarted" }, message, { cause: start.cause });
+    }
+    case "exited": {
+      const message = `QEMU exited with ${start.status} at startup: ${readRecoveryQemuLog(directory)}`;
+      throw new QemuStartFailure({ code: "QemuNotStarted" }, message);
+    }
+    case "timedOut":
+      throw start.cause;
+  }
 }
 
 export function readRecoveryQemuLog(directory: string): string {
