@@ -10,6 +10,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { backOff } from "../../lib/backoff.ts";
+import { SerialQueue } from "../../lib/serial-queue.ts";
 import { planLeaf, shouldRetainLeaf } from "./core/certificate-plan.ts";
 import { NODE_CERTIFICATE_USAGES, NODE_SIGNER } from "./core/certificate-request.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
@@ -111,7 +113,7 @@ class NodeCertificateManager implements NodeCertificate {
   readonly #nowMs: () => number;
   /** Random offset of this node's renewal time. */
   readonly #jitter = Math.random();
-  #checking: Promise<void> = Promise.resolve();
+  readonly #checks = new SerialQueue();
   #running: Promise<void> | undefined;
 
   constructor(cluster: NodeCertificateCluster, options: NodeCertificateOptions) {
@@ -144,14 +146,12 @@ class NodeCertificateManager implements NodeCertificate {
   }
 
   check(): Promise<void> {
-    const next = this.#checking.catch(() => undefined).then(() => this.#check());
-    this.#checking = next;
-    return next;
+    return this.#checks.run(() => this.#check());
   }
 
   async stop(): Promise<void> {
     this.#stopping.abort();
-    await this.#checking.catch(() => undefined);
+    await this.#checks.settled;
     await this.#running;
   }
 
@@ -161,7 +161,8 @@ class NodeCertificateManager implements NodeCertificate {
     for (let pauseMs = 0; !this.#signal.aborted;) {
       await sleep(pauseMs, undefined, { signal: this.#signal, ref: false }).catch(() => undefined);
       failedCount = (await this.#tryCheck()) ? 0 : failedCount + 1;
-      const waitMs = failedCount === 0 ? checkEveryMs : Math.min(retryMsMin * 2 ** failedCount, checkEveryMs);
+      const waitMs =
+        failedCount === 0 ? checkEveryMs : backOff({ firstMs: retryMsMin, maxMs: checkEveryMs }, failedCount);
       pauseMs = waitMs * (0.75 + 0.5 * Math.random());
     }
   }

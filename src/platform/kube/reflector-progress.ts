@@ -5,6 +5,7 @@
  *    ^                 |
  *    +-- 410, a permanent failure, or the third consecutive server error
  */
+import { backOff } from "../../lib/backoff.ts";
 export type ReflectorStep = { readonly tag: "list" } | { readonly tag: "watch"; readonly resourceVersion: string };
 
 export type Progress = {
@@ -62,7 +63,7 @@ export function nextStep(progress: Progress, event: ReflectorEvent, timing: Back
         hasExpired: false,
       };
     case "failed":
-      return { ...backOff(progress, timing), step: { tag: "list" }, hasExpired: event.isExpired };
+      return { ...delayRetry(progress, timing), step: { tag: "list" }, hasExpired: event.isExpired };
     case "watchEnded":
     case "watchFailed":
       return afterWatch(progress, event, timing);
@@ -77,16 +78,16 @@ function afterWatch(
   const rewatch = { tag: "watch", resourceVersion: event.resourceVersion } as const;
   const current = event.madeProgress ? { ...progress, failedCount: 0, serverErrorCount: 0 } : progress;
   if (event.tag === "watchEnded") {
-    const next = event.madeProgress ? { ...current, delayMs: 0 } : backOff(current, timing);
+    const next = event.madeProgress ? { ...current, delayMs: 0 } : delayRetry(current, timing);
     return { ...next, step: rewatch };
   }
   const serverErrorCount = current.serverErrorCount + (event.suspicion === "some" ? 1 : 0);
   const mustList = event.suspicion === "certainty" || serverErrorCount >= serverErrorCountMax;
-  return { ...backOff(current, timing), serverErrorCount, step: mustList ? { tag: "list" } : rewatch };
+  return { ...delayRetry(current, timing), serverErrorCount, step: mustList ? { tag: "list" } : rewatch };
 }
 
 /** Doubles the waiting time after each failure. */
-function backOff(progress: Progress, { backoffMinMs, backoffMaxMs }: BackoffTiming): Progress {
-  const delayMs = Math.min(backoffMaxMs, backoffMinMs * 2 ** progress.failedCount);
+function delayRetry(progress: Progress, { backoffMinMs, backoffMaxMs }: BackoffTiming): Progress {
+  const delayMs = backOff({ firstMs: backoffMinMs, maxMs: backoffMaxMs }, progress.failedCount);
   return { ...progress, delayMs, failedCount: progress.failedCount + 1 };
 }

@@ -6,6 +6,7 @@
  */
 import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
+import { backOff } from "../../lib/backoff.ts";
 import type { DiskFrame } from "./vault-reader.ts";
 import { type DiskRun, HASH_BYTES } from "../core/wire/vault-wire.ts";
 import {
@@ -42,7 +43,7 @@ export async function updateToPoint(options: PointFillOptions, since: number): P
       } catch (error) {
         assertTransient(error, { bytes: disk.bytes, failures });
         onError(error as Error);
-        await sleep(Math.min(FILL_RETRY_MS_MAX, retryDelayMs * 2 ** (failures - 1)));
+        await sleep(backOff({ firstMs: retryDelayMs, maxMs: FILL_RETRY_MS_MAX }, failures - 1));
       } finally {
         source?.close();
       }

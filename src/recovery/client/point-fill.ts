@@ -9,6 +9,7 @@ import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
+import { backOff } from "../../lib/backoff.ts";
 import { Failure } from "../../lib/failure.ts";
 import { replaceFile, syncPath } from "../../platform/linux/atomic-file.ts";
 import { type DiskFrame, type PointPart, type VaultReader, VaultReadFailure } from "./vault-reader.ts";
@@ -115,7 +116,7 @@ async function copyParts(options: PointFillOptions, { volume, position, from }: 
       failures += 1;
       assertTransient(error, { bytes: disk.bytes, failures });
       onError(error as Error);
-      await sleep(Math.min(FILL_RETRY_MS_MAX, retryDelayMs * 2 ** (failures - 1)));
+      await sleep(backOff({ firstMs: retryDelayMs, maxMs: FILL_RETRY_MS_MAX }, failures - 1));
     }
   }
   source?.close();

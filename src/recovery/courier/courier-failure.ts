@@ -1,4 +1,5 @@
 /** Courier errors: their user-facing messages and retry delays. */
+import { backOff } from "../../lib/backoff.ts";
 import { Failure } from "../../lib/failure.ts";
 import { NetFailure } from "../../platform/net/net-failure.ts";
 import { VaultReadFailure } from "../client/vault-reader.ts";
@@ -53,6 +54,5 @@ const DELAYS: Readonly<Record<CourierFailureDetail["code"], Delays>> = {
  * to 1, spreads the couriers of a site, which all lose their vault at the same moment.
  */
 export function decideRetryMs(code: CourierFailureDetail["code"], failuresBefore: number, fraction: number): number {
-  const { firstMs, maxMs } = DELAYS[code];
-  return Math.min(maxMs, firstMs * 2 ** Math.min(failuresBefore, 30)) * (0.5 + fraction / 2);
+  return backOff(DELAYS[code], failuresBefore) * (0.5 + fraction / 2);
 }

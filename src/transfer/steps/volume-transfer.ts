@@ -1,5 +1,6 @@
 /** Copies to or from a volume in the cluster, with retries that resume an interrupted transfer. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { backOff } from "../../lib/backoff.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import type { BlockStore, CopyProgress } from "./block-copy.ts";
 import { RemoteVolume } from "./remote-volume.ts";
@@ -47,7 +48,7 @@ export async function transfer(session: TransferSession, { pod, bytes, copy }: T
         throw error;
       }
       terminal.log(`${(error as Error).message}; trying again`);
-      await sleep(Math.min(BACKOFF_MS_MAX, 500 * 2 ** failures), undefined, { signal });
+      await sleep(backOff({ firstMs: 500, maxMs: BACKOFF_MS_MAX }, failures), undefined, { signal });
     }
   }
 }

@@ -1,5 +1,6 @@
 /** A connection to a VM's VNC or serial console. It reconnects automatically unless the error is permanent. */
 import { useCallback, useEffect, useRef, useState } from "react";
+import { backOff } from "../../lib/backoff.ts";
 import { STREAM_REFUSED } from "../api/console-protocol.ts";
 import { reconnectPolicyOf, STREAM_CLOSES, STREAM_PROTOCOL } from "../../api/guest-streams.ts";
 import { useConsole } from "./live.tsx";
@@ -33,7 +34,7 @@ const isTaken = (code: number): boolean => code === STREAM_CLOSES.takenOver || c
 /** The operator's advice is for people whose viewer does not reconnect automatically. */
 const dropAdvice = (reason: string): string => reason.replace(/: connect again$/, "");
 const findBackoffMs = (failedCount: number): number =>
-  Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.max(0, failedCount - QUICK_ATTEMPTS));
+  backOff({ firstMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS }, Math.max(0, failedCount - QUICK_ATTEMPTS));
 
 export function useGuestStream(
   { stream, namespace, name }: Target,

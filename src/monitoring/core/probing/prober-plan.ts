@@ -1,4 +1,5 @@
 /** Reconciliation plan for the prober pods of a namespace: which to create, which to delete, and which are usable. */
+import { backOff } from "../../../lib/backoff.ts";
 import { isTrue } from "../../../api/conditions.ts";
 import { type ClusterNode, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { PROBER_PREFIX, type ProberPod, type DesiredProber } from "./prober-pod.ts";
@@ -37,7 +38,7 @@ export function countProberAttempt(before: ProberAttempts | undefined, nowMs: nu
 /** Exponential backoff prevents a hot loop when something rejects, terminates or deletes the pod. */
 const isRetryDue = (attempts: ProberAttempts | undefined, nowMs: number): boolean =>
   attempts === undefined ||
-  elapsedSince(attempts.atMs, nowMs) >= Math.min(BACKOFF_MIN_MS * 2 ** (attempts.count - 1), BACKOFF_MAX_MS);
+  elapsedSince(attempts.atMs, nowMs) >= backOff({ firstMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS }, attempts.count - 1);
 
 /** A failed pod stays until the next attempt, so that its error can be read. A tenant's pod of another name is left alone. */
 export function planProbers({ desired, pods, attempts, findNode, nowMs }: ProberPlanInput): ProberPlan {

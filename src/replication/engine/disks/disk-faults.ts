@@ -7,6 +7,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { backOff } from "../../../lib/backoff.ts";
 import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { DISK_FAULTS_FILE } from "../../core/assignment.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -38,7 +39,7 @@ const COALESCE_MS = 500;
 
 /** Returns the backoff for a disk that has failed `count` times. */
 export function diskBackoffMs(count: number): number {
-  return Math.min(RETRY_MAX_MS, RETRY_FIRST_MS * 2 ** Math.min(count - 1, 10));
+  return backOff({ firstMs: RETRY_FIRST_MS, maxMs: RETRY_MAX_MS }, count - 1);
 }
 
 /** Returns the fault after a failed request, which counts as a new failure or as part of the last one. */

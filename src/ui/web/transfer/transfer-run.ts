@@ -1,5 +1,6 @@
 /** A running import or export. It belongs to the tab, so it continues while the user visits other pages. */
 import { useCallback, useSyncExternalStore } from "react";
+import { backOff } from "../../../lib/backoff.ts";
 import type { TransferUpdate, TransferRequest } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { ServerRefusal } from "../api-client.ts";
@@ -101,7 +102,7 @@ export class TransferRun<Job, Result> {
           throw error;
         }
         this.change({ phase: "waiting", problem: error.message });
-        await sleep(Math.min(BACKOFF_MAX_MS, 500 * 2 ** failures), signal);
+        await sleep(backOff({ firstMs: 500, maxMs: BACKOFF_MAX_MS }, failures), signal);
       }
     }
   }
