@@ -52,16 +52,24 @@ static void take_shortcuts(uint32_t shortcuts) {
   save_arrays_directly(shortcuts >> PLAIN_ARRAYS & 1);
 }
 
+static void log_error(void *error) {
+  if (error != NULL) {
+    error_report_err(error);
+  }
+}
+
 static bool save_once(void *file, uint32_t shortcuts) {
   global_state_store_running();
   if (adds_header) {
     qemu_put_buffer(file, stream_header, sizeof stream_header);
   }
   take_shortcuts(shortcuts);
-  int error = qemu_save_device_state(file, NULL);
+  void *error = NULL;
+  int result = qemu_save_device_state(file, &error);
   take_shortcuts(0);
   qemu_fflush(file);
-  return error == 0;
+  log_error(error);
+  return result == 0;
 }
 
 /* ---- the states of the self-test ---- */
@@ -77,9 +85,7 @@ static bool save_by_qemu(int fd) {
   void *error = NULL;
   snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
   qmp_xen_save_devices_state(path, true, false, &error);
-  if (error != NULL) {
-    error_report_err(error);
-  }
+  log_error(error);
   return error == NULL;
 }
 

@@ -13,13 +13,16 @@ static enum { FAULT_NONE, FAULT_BYTE, FAULT_LENGTH, FAULT_ERROR, FAULTS } fault;
 static enum shortcut faulty;
 /* A stand-in for each shortcut's change to a description, which also affects QEMU's own save. */
 static bool is_patched[SHORTCUTS];
-static bool writes_header;
+static bool writes_header, has_logged_error;
 static uint8_t sections[2][SECTION_BYTES];
 static size_t clock_at, fault_at;
 static uint64_t clock_ns;
 
 void global_state_store_running(void) {}
 void object_unref(void *object) {}
+void error_report_err(void *error) {
+  has_logged_error = true;
+}
 void qemu_fflush(void *file) {}
 void *qio_channel_file_new_fd(int fd) {
   return (void *)(intptr_t)fd;
@@ -44,7 +47,11 @@ static int write_sections(void *file, bool has_fault) {
 }
 int qemu_save_device_state(void *file, void **error) {
   qemu_put_buffer(file, stream_header, writes_header ? sizeof stream_header : 0);
-  return write_sections(file, faulty == CHECKPOINTS || is_patched[faulty]);
+  int result = write_sections(file, faulty == CHECKPOINTS || is_patched[faulty]);
+  if (result != 0 && error != NULL) {
+    *error = "QEMU 11.1 leaves the message to its caller";
+  }
+  return result;
 }
 void qmp_xen_save_devices_state(const char *path, bool has_live, bool live, void **error) {
   CHECK(has_live && !live);
@@ -82,6 +89,7 @@ bool fuzz(void) {
   CHECK((size_t)lseek(fd, 0, SEEK_CUR) == (is_saved ? sizeof stream_header + sizeof sections : 0));
   const struct shortcut_report *report = &shared->shortcuts[faulty];
   CHECK(report->cause == (fault == FAULT_NONE ? CAUSE_NONE : fault == FAULT_ERROR ? CAUSE_SAVE_FAILED : CAUSE_DIFFERENT));
+  CHECK(has_logged_error == (fault == FAULT_ERROR)); /* The report refers to QEMU's log. */
   CHECK(fault != FAULT_BYTE || strcmp(report->subject, fault_at < SECTION_BYTES ? "dev0" : "dev1") == 0);
   for (size_t i = 0; i < COUNT(tested_shortcuts); i++) {
     enum shortcut shortcut = tested_shortcuts[i];
