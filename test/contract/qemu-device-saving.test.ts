@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -122,6 +122,20 @@ async function save({ qmp, directory }: Qemu): Promise<Buffer> {
   return readFileSync(filename);
 }
 
+async function waitForLoad({ qmp }: Qemu): Promise<void> {
+  while ((await qmp.execute("query-status", {})).status === "inmigrate") {
+    await sleep(10);
+  }
+}
+
+const SHORTENED_ARRAYS = new Set(["/vq[0]", "/vqs[0]", "/chip_config[1]"]);
+
+/** Needs the trace event vmstate_save_state_loop. */
+function listSavedArrays({ directory }: Qemu): ReadonlySet<string> {
+  const log = readFileSync(join(directory, "log"), "utf8");
+  return new Set(log.match(/(?<=virtqueues|modern_state|ICH9LPC)\/(vqs?|chip_config)\[\d+\]/g));
+}
+
 const findDifference = (one: Buffer, other: Buffer): number | undefined =>
   one.equals(other) ? undefined : one.findIndex((byte, at) => byte !== other[at]);
 
@@ -172,11 +186,7 @@ describe.each(builds)("$name", (build) => {
     await writeRegisters(primary, listWrites(queuesCount));
     await save(primary);
     const [stock, fast] = await startBoth({ queuesCount, extra: ["-incoming", `exec:cat ${primary.directory}/state`] });
-    for (const { qmp } of [stock, fast]) {
-      while ((await qmp.execute("query-status", {})).status === "inmigrate") {
-        await sleep(10);
-      }
-    }
+    await Promise.all([stock, fast].map(waitForLoad));
     const loaded = await save(fast);
     expectMarks(loaded, fast);
     expect(findDifference(loaded, await save(stock))).toBeUndefined();
@@ -186,10 +196,33 @@ describe.each(builds)("$name", (build) => {
     const qemu = await start(build, { hasShim: true, queuesCount: 1 });
     await qemu.qmp.execute("human-monitor-command", { "command-line": "trace-event vmstate_save_state_loop on" });
     await save(qemu);
-    const log = readFileSync(join(qemu.directory, "log"), "utf8");
-    expect(new Set(log.match(/(?<=virtqueues|modern_state|ICH9LPC)\/(vqs?|chip_config)\[\d+\]/g))).toEqual(
-      new Set(["/vq[0]", "/vqs[0]", "/chip_config[1]"]),
-    );
+    expect(listSavedArrays(qemu)).toEqual(SHORTENED_ARRAYS);
+  });
+
+  test("a standby loads with QEMU's own descriptions, and takes the shortcuts once it has run", async () => {
+    const extra = ["-bios", writeHaltingBios()];
+    const primary = await start(build, { hasShim: true, queuesCount: 1, extra });
+    await save(primary);
+    extra.push("-incoming", `exec:cat ${primary.directory}/state`, "-trace", "vmstate_load_state_field");
+    const standby = await start(build, { hasShim: true, queuesCount: 1, extra });
+    const { pid, qmp, directory } = standby;
+    await waitForLoad(standby);
+    const loaded = readFileSync(join(directory, "log"), "utf8").match(/(?<=virtio\/virtqueues:)\S+/g);
+    expect(new Set(loaded)).toEqual(new Set(["vq"]));
+    const shim = openShim(pid);
+    shim.setMayRun(true);
+    shim.close();
+    await qmp.execute("cont", {});
+    await qmp.execute("human-monitor-command", { "command-line": "trace-event vmstate_save_state_loop on" });
+    const checkpointer = new ShimCheckpointer(pid, qmp, await Checkpointer.open(qmp, join(directory, "state.fifo")));
+    const capture = (): Promise<unknown> => checkpointer.capture(() => undefined, allocateState());
+    expect(await capture()).not.toHaveProperty("isByShim");
+    expect(listSavedArrays(standby)).toEqual(SHORTENED_ARRAYS);
+    expect(await capture()).toHaveProperty("isByShim", true); // After the self-test, which saves whole arrays.
+    truncateSync(join(directory, "log"));
+    expect(await capture()).toHaveProperty("isByShim", true);
+    await checkpointer.close();
+    expect(listSavedArrays(standby)).toEqual(new Set(["/vq[1]", "/vqs[1]", "/chip_config[1]"]));
   });
 
   test("with the speed-ups off, QEMU works as without the shim, and a checkpoint has the same state", async () => {

@@ -19,9 +19,12 @@ int open64(const char *path, int flags, ...) {
   va_start(rest, flags);
   mode_t mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(rest, mode_t) : 0;
   va_end(rest);
-  if (shared && is_checkpoint_fifo(path, flags) && !prepare_memory_checkpoint()) {
-    errno = ENOTRECOVERABLE; /* QEMU fails the command and resumes the VM. device-state.ts recognizes this error. */
-    return -1;
+  if (shared && is_checkpoint_fifo(path, flags)) {
+    apply_device_shortcuts();
+    if (!prepare_memory_checkpoint()) {
+      errno = ENOTRECOVERABLE; /* QEMU fails the command and resumes the VM. device-state.ts recognizes this error. */
+      return -1;
+    }
   }
   return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }

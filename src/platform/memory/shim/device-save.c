@@ -216,6 +216,12 @@ const char *find_missing_save_symbol(void) {
                       qio_channel_file_new_fd, qemu_file_new_output, qemu_put_buffer, qemu_fflush, qemu_fclose, object_unref);
 }
 
+void apply_device_shortcuts(void) {
+  if (!__atomic_load_n(&is_standby, __ATOMIC_RELAXED)) {
+    select_patches(list_active_shortcuts()); /* Where this fails, QEMU's own description remains. */
+  }
+}
+
 bool save_device_state(void *file) {
   static bool is_tested;
   if (!is_shortcut_active(CHECKPOINTS)) {

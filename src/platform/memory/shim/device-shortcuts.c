@@ -38,6 +38,9 @@ static void on_machine_ready(void *notifier, void *unused) {
     patch_chipset(recognized, fields_word);
     find_plain_arrays(fields_word);
   }
+  if (is_standby) {
+    select_patches(0); /* The self-tests prove only saves, and a load that fails would cost the VM. */
+  }
   shared->queue_saving = summarize_queues();
 }
 
