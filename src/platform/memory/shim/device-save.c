@@ -21,6 +21,7 @@ enum { CLOCK_BYTES = 8, SELF_TEST_ATTEMPTS = 5 };
 enum { SECTION_FULL = 0x04, SECTION_FOOTER = 0x7e, MARK_BYTES = 5 }; /* Each mark is followed by the section's number. */
 
 extern void global_state_store_running(void) QEMU_SYMBOL;
+extern void cpu_synchronize_all_states(void) QEMU_SYMBOL;
 extern int qemu_save_device_state(void *file, void **error) QEMU_SYMBOL; /* QEMU 10.0 and earlier have no `error`. */
 /* For a VM that is paused already, it changes no run state and sends no event. */
 extern void qmp_xen_save_devices_state(const char *path, bool has_live, bool live, void **error) QEMU_SYMBOL;
@@ -60,6 +61,8 @@ static void log_error(void *error) {
 
 static bool save_once(void *file, uint32_t shortcuts) {
   global_state_store_running();
+  /* The self-test could not notice a QEMU that leaves this to its caller, because QEMU's own save reads KVM's registers first. */
+  cpu_synchronize_all_states();
   if (adds_header) {
     qemu_put_buffer(file, stream_header, sizeof stream_header);
   }
@@ -212,8 +215,9 @@ static bool passes_self_test(void) {
 /* ---- entry points ---- */
 
 const char *find_missing_save_symbol(void) {
-  return FIND_MISSING(global_state_store_running, qemu_save_device_state, qmp_xen_save_devices_state, error_report_err,
-                      qio_channel_file_new_fd, qemu_file_new_output, qemu_put_buffer, qemu_fflush, qemu_fclose, object_unref);
+  return FIND_MISSING(global_state_store_running, cpu_synchronize_all_states, qemu_save_device_state, qmp_xen_save_devices_state,
+                      error_report_err, qio_channel_file_new_fd, qemu_file_new_output, qemu_put_buffer, qemu_fflush, qemu_fclose,
+                      object_unref);
 }
 
 void apply_device_shortcuts(void) {

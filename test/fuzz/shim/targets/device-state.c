@@ -6,20 +6,24 @@
 #include <endian.h>
 #include "driver.h"
 
-enum { SECTION_BYTES = 200, CONTENT_AT = 16 };
+enum { SECTION_BYTES = 200, REGISTER_AT = 12, CONTENT_AT = 16 };
 
 static enum { FAULT_NONE, FAULT_BYTE, FAULT_LENGTH, FAULT_ERROR, FAULTS } fault;
 /* CHECKPOINTS stands for a fault in every save of the shim. */
 static enum shortcut faulty;
 /* A stand-in for each shortcut's change to a description, which also affects QEMU's own save. */
 static bool is_patched[SHORTCUTS];
-static bool writes_header, has_logged_error;
+static bool writes_header, reads_registers, has_logged_error;
 static uint8_t sections[2][SECTION_BYTES];
 static size_t clock_at, fault_at;
 static uint64_t clock_ns;
+static uint8_t kvm_register;
 
 void global_state_store_running(void) {}
 void object_unref(void *object) {}
+void cpu_synchronize_all_states(void) {
+  sections[0][REGISTER_AT] = kvm_register;
+}
 void error_report_err(void *error) {
   has_logged_error = true;
 }
@@ -47,6 +51,9 @@ static int write_sections(void *file, bool has_fault) {
 }
 int qemu_save_device_state(void *file, void **error) {
   qemu_put_buffer(file, stream_header, writes_header ? sizeof stream_header : 0);
+  if (reads_registers) {
+    cpu_synchronize_all_states();
+  }
   int result = write_sections(file, faulty == CHECKPOINTS || is_patched[faulty]);
   if (result != 0 && error != NULL) {
     *error = "QEMU 11.1 leaves the message to its caller";
@@ -57,6 +64,7 @@ void qmp_xen_save_devices_state(const char *path, bool has_live, bool live, void
   CHECK(has_live && !live);
   void *file = qio_channel_file_new_fd(open(path, O_WRONLY | O_CREAT | O_TRUNC, 0660));
   qemu_put_buffer(file, stream_header, sizeof stream_header);
+  cpu_synchronize_all_states();
   write_sections(file, is_patched[faulty]);
   qemu_fclose(file);
 }
@@ -72,6 +80,14 @@ static void draw_sections(void) {
   fault_at = draw(2) ? clock_at + 2 * CLOCK_BYTES : !section * SECTION_BYTES + CONTENT_AT + draw(span);
 }
 
+/* QEMU's own saves have read the registers for the self-test, so only a later save shows who reads them. */
+static void check_registers(int fd) {
+  uint8_t saved;
+  kvm_register++;
+  CHECK(lseek(fd, 0, SEEK_SET) == 0 && save_device_state(qio_channel_file_new_fd(fd)));
+  CHECK(pread(fd, &saved, 1, sizeof stream_header + REGISTER_AT) == 1 && saved == kvm_register);
+}
+
 bool fuzz(void) {
   start_shim((char *[]){ NULL });
   speedups = SPEEDUPS_ALL;
@@ -83,6 +99,7 @@ bool fuzz(void) {
   fault = draw(FAULTS);
   faulty = draw(4) == 0 ? CHECKPOINTS : PICK(tested_shortcuts);
   writes_header = draw(2);
+  reads_registers = draw(2);
   int fd = memfd_create("state", 0);
   bool is_saved = save_device_state(qio_channel_file_new_fd(fd));
   CHECK(is_saved == (fault == FAULT_NONE || faulty != CHECKPOINTS) && taken_shortcuts == 0);
@@ -95,6 +112,9 @@ bool fuzz(void) {
     enum shortcut shortcut = tested_shortcuts[i];
     bool remains = fault == FAULT_NONE || shortcut != faulty;
     CHECK(is_shortcut_active(shortcut) == remains && is_patched[shortcut] == remains);
+  }
+  if (is_saved) {
+    check_registers(fd);
   }
   return is_saved;
 }
