@@ -256,6 +256,20 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     await expect(openKubeconfigs([path]).read()).rejects.toThrow(failureWith(message));
   });
 
+  test("takes the token of an auth-provider, and that of a new login", async () => {
+    for (const subject of ["first", "second"]) {
+      const parts = [{ alg: "none" }, { sub: subject, exp: Date.now() / 1000 + 3600 }, "signature"];
+      const token = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+      const path = write("config", config({ "auth-provider": { name: "oidc", config: { "id-token": token } } }));
+      expect((await openKubeconfigs([path]).read()).headers).toEqual({ authorization: `Bearer ${token}` });
+    }
+  });
+
+  test("names the context whose auth-provider fails", async () => {
+    const path = write("config", config({ "auth-provider": { name: "oidc", config: { "id-token": "a.b.c" } } }));
+    await expect(openKubeconfigs([path]).read()).rejects.toThrow(/the auth-provider of context c failed/);
+  });
+
   test("[kubeconfig-missing] an emptied or missing file does not hide the next one", async () => {
     const emptied = write("emptied", { clusters: null, contexts: null, users: null, "current-context": "" });
     const good = write("good", config({ token: "t" }));
