@@ -25,6 +25,7 @@ import {
   systemNamespace,
   tenantNamespace,
 } from "../e2e/platform.ts";
+import { provideEarlierRelease, type Release } from "../e2e/releases.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { clientClockMs } from "../lab/clients/client-session.ts";
 import { round } from "../lab/clients/latency-stats.ts";
@@ -35,6 +36,7 @@ import { measureBoots } from "./boots.ts";
 import { readTakeovers } from "./cluster-takeovers.ts";
 import { readClusterCpu } from "./cluster-cpu.ts";
 import { listLoads, type LoadName, loads } from "./moves.ts";
+import { compareNative } from "./native-guest.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
 import { type Interval, longestWaitIn, readClientSamples, type TimedSample } from "./samples.ts";
 import { summarizeSwitchovers } from "./switchover.ts";
@@ -61,11 +63,31 @@ const kinds = {
 export const measureCluster = (bench: Bench): Promise<BenchResult[]> =>
   withPlatform(bench, "etcd", (platform) => measureOn(bench, platform));
 
+/** Two cores carry one cluster at a time, so the releases take their turns one after the other. */
+export async function compareClusterFailovers(bench: Bench, release: string): Promise<BenchResult[]> {
+  const measure = async (releases: readonly Release[]): Promise<number[]> => {
+    const resumesMs: number[] = [];
+    const body = async (platform: Platform): Promise<BenchResult[]> => {
+      await measureApply(bench, platform, guests[0]);
+      const losses = await injectPowerLosses(bench, platform, guests.slice(0, 1), { ...failovers, without: 0 });
+      resumesMs.push(...losses.powerLosses.flatMap(({ takeoversMs }) => takeoversMs));
+      bench.log(`  resumed after ${resumesMs.join(", ")} ms`);
+      return [];
+    };
+    await withPlatform(bench, "etcd", body, releases);
+    return resumesMs;
+  };
+  const before = await measure([await provideEarlierRelease(release, bench.log)]);
+  const name = "cluster: time from a power loss until the VM resumes";
+  return [compareNative({ name, unit: "ms", reference: release, bound: ["≤", 0.5] }, await measure([]), before)];
+}
+
 /** Returns no results if Kubernetes is not installed: it is optional and takes ten minutes to build. */
 export async function withPlatform(
   bench: Bench,
   store: PlatformOptions["store"],
   measure: (platform: Platform) => Promise<BenchResult[]>,
+  releases: readonly Release[] = [],
 ): Promise<BenchResult[]> {
   const programs = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"] as const;
   const remedy = findRemedy([...programs, "kube-proxy", "helm"]);
@@ -75,7 +97,7 @@ export async function withPlatform(
   }
   const restoreSignals = removeLabsOnSignal();
   try {
-    const platform = await startPlatform({ store, kinds: ["busybox"], log: bench.log });
+    const platform = await startPlatform({ store, kinds: ["busybox"], releases, log: bench.log });
     return await measure(platform).finally(() => platform.stop());
   } finally {
     restoreSignals();
@@ -369,15 +391,23 @@ type Watched = { readonly guest: string; readonly client: Client; readonly sampl
 /** `takeoversMs` is the time from the power loss until each VM ran on the other node. */
 type PowerLoss = { readonly atMs: number; readonly takeoversMs: readonly number[]; readonly hadApiServer: boolean };
 
-/** Measures failovers with all VMs on the node that loses power. Each VM has a client with four connections. */
-async function measureFailovers(bench: Bench, platform: Platform, names: readonly string[]): Promise<BenchResult[]> {
+/** `waits` has a list for each VM, with an entry for each power loss. */
+type PowerLosses = { readonly powerLosses: PowerLoss[]; readonly waits: number[][]; readonly repliesCount: number };
+
+/** Causes failovers with all VMs on the node that loses power. Each VM has a client with four connections. */
+async function injectPowerLosses(
+  bench: Bench,
+  platform: Platform,
+  names: readonly string[],
+  counts = failovers,
+): Promise<PowerLosses> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
   const watched = names.map((guest) => watch(platform, guest, directory));
   while (watched.some(({ client }) => client.progress.repliesCount === 0)) {
     await sleep(100); // A guest that is protected may still boot.
   }
   const powerLosses: PowerLoss[] = [];
-  const count = { with: bench.count(failovers.withApiServer), without: bench.count(failovers.without) };
+  const count = { with: bench.count(counts.withApiServer), without: counts.without && bench.count(counts.without) };
   for (let time = 0; time < count.with + count.without; time += 1) {
     powerLosses.push(await injectOnce(bench, platform, watched, time < count.with));
   }
@@ -389,7 +419,11 @@ async function measureFailovers(bench: Bench, platform: Platform, names: readonl
     return powerLosses.map(({ atMs }) => longestWait(samples, atMs));
   });
   rmSync(directory, { recursive: true });
-  const repliesCount = results.reduce((sum, result) => sum + result.repliesCount, 0);
+  return { powerLosses, waits, repliesCount: results.reduce((sum, result) => sum + result.repliesCount, 0) };
+}
+
+async function measureFailovers(bench: Bench, platform: Platform, names: readonly string[]): Promise<BenchResult[]> {
+  const { powerLosses, waits, repliesCount } = await injectPowerLosses(bench, platform, names);
   const name = `cluster: failover of ${names.length === 1 ? "one guest" : `${names.length} guests at once`}, from power off`;
   return [true, false].flatMap((had) => {
     const ran = powerLosses.flatMap(({ takeoversMs, hadApiServer }) => (hadApiServer === had ? takeoversMs : []));

@@ -7,7 +7,7 @@
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
  * --baseline names the release or commit that this checkout is compared with: in the part `baseline` (0.1.0), in `vault-cost` and
- * the native parts other than `native-copy` (0.3.0), and in the detection parts (0.4.0).
+ * the native parts other than `native-copy` (0.3.0), and in `operator-turns` and the detection parts (0.4.0).
  * The targets remain those for these defaults.
  * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
@@ -22,7 +22,7 @@ import { Bench } from "./bench.ts";
 import { measureBooting } from "./booting.ts";
 import { measureChanges } from "./changes.ts";
 import { measureClock } from "./clock.ts";
-import { measureCluster } from "./cluster.ts";
+import { compareClusterFailovers, measureCluster } from "./cluster.ts";
 import { measureConsole } from "./console.ts";
 import { measureCopiedMemory } from "./copied-memory.ts";
 import { measureDatabase } from "./database.ts";
@@ -38,7 +38,7 @@ import { measureNativeDisk, parseDiskOptions } from "./native-disk.ts";
 import { measureNativePages } from "./native-pages.ts";
 import { measureNativeReplies, measureNativeUefi } from "./native-replies.ts";
 import { measureNeighbour } from "./neighbour.ts";
-import { measureOperator } from "./operator.ts";
+import { compareOperators, measureOperator } from "./operator.ts";
 import { measurePairStore } from "./pair-store.ts";
 import { measureCpu } from "./cpu.ts";
 import type { CpuShares } from "./cpu-time.ts";
@@ -79,6 +79,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   detection: (bench) => measureDetection(bench, flags.baseline ?? "0.4.0", 1),
   "detection-crowd": (bench) => measureDetection(bench, flags.baseline ?? "0.4.0", 8),
   "detection-cost": (bench) => measureDetectionCost(bench, flags.baseline ?? "0.4.0"),
+  "detection-cluster": (bench) => compareClusterFailovers(bench, flags.baseline ?? "0.4.0"),
   "node-failover": measureNodeFailover,
   stalls: measureStalls,
   "alarms-saturated": (bench) => measureFalseAlarms(bench, "saturated"),
@@ -114,6 +115,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "slowdown-causes": measureSlowdownCauses,
   console: measureConsole,
   operator: measureOperator,
+  "operator-turns": (bench) => compareOperators(bench, flags.baseline ?? "0.4.0"),
   cluster: measureCluster,
   "live-protection": measureLiveProtection,
 };

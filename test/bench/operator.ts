@@ -4,9 +4,10 @@
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { Agent, get } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -16,13 +17,15 @@ import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { present } from "../../src/lib/assert.ts";
+import { buildSourceTree } from "../e2e/releases.ts";
 import { parsePrometheusText } from "../fixtures/monitoring/prometheus-text.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import type { Bench } from "./bench.ts";
 import { nodePairs, FakeCluster, systemNamespace } from "./fake-cluster.ts";
-import { readMebibytes, readCpuSeconds } from "./cpu-time.ts";
+import { readMebibytes, readCpuSeconds, readThreadsMs } from "./cpu-time.ts";
+import { compareNative } from "./native-guest.ts";
 import type { BenchResult } from "./row.ts";
 import type { TlsFiles } from "../../src/lib/endpoint.ts";
 
@@ -35,7 +38,7 @@ const tenantNamespace = "shop";
 /** Creating all objects takes minutes on two cores. */
 const timeoutMs = 900_000;
 const targets = { mebibytes: 200, percent: 2, caughtUpMs: 5_000, writesPerTenSeconds: 1 };
-const root = join(import.meta.dirname, "../..");
+const checkout = join(import.meta.dirname, "../..");
 const kinds = {
   vm: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
   pair: kindOf("twinrun.dev/v1alpha1", "GuestPair"),
@@ -51,14 +54,81 @@ export async function measureOperator(bench: Bench): Promise<BenchResult[]> {
     bench.log(`left out: ${remedy}`);
     return [];
   }
+  return withHarness(bench, checkout, async (harness) => [
+    ...(await measureIdle(harness, bench.count(idleCount))),
+    ...(await measureScale(harness)),
+  ]);
+}
+
+/** The operators of this checkout and of `release`, each with an API server of its own. */
+export async function compareOperators(bench: Bench, release: string): Promise<BenchResult[]> {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
+  try {
+    buildSourceTree(release, join(directory, "tree"));
+    return await withHarness(bench, join(directory, "tree"), (baseline) =>
+      withHarness(bench, checkout, async (current) => [
+        ...(await compareCosts(release, { baseline, current }, bench.count(idleCount), readSample())),
+        ...(await compareCosts(release, { baseline, current }, bench.count(scaleCount), withoutDisks(readSample()))),
+      ]),
+    );
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+/** Both operators do each step at the same time, so that changes in host speed affect them alike. */
+async function compareCosts(
+  reference: string,
+  { baseline, current }: Readonly<Record<"baseline" | "current", Harness>>,
+  count: number,
+  sample: Sample,
+): Promise<BenchResult[]> {
+  const { bench } = current;
+  const compare = async (
+    what: string,
+    unit: string,
+    turnsCount: number,
+    measure: (harness: Harness) => Promise<number>,
+  ): Promise<BenchResult> => {
+    const turns: (readonly [number, number])[] = [];
+    while (turns.length < turnsCount) {
+      turns.push(await Promise.all([measure(current), measure(baseline)]));
+    }
+    const name = `operator, ${count} ProtectedVMs: ${what}`;
+    bench.log(`  ${name}: ${JSON.stringify(turns)}`);
+    const [now, before] = [turns.map(([value]) => value), turns.map(([, value]) => value)];
+    return compareNative({ name, unit, reference, bound: ["≤", 1] }, now, before);
+  };
+  const readCpuMs = ({ operator }: Harness): number => round(readThreadsMs(operator.pid));
+  const during = (step: (harness: Harness) => Promise<unknown>) => async (harness: Harness) => {
+    const beforeMs = readCpuMs(harness);
+    await step(harness);
+    return round(readCpuMs(harness) - beforeMs);
+  };
+  const idle = during(() => sleep(bench.durationMs(20)));
+  return [
+    await compare(
+      "CPU time until all are Ready",
+      "ms",
+      1,
+      during((harness) => harness.grow(count, sample)),
+    ),
+    await compare("CPU time in 20 idle seconds", "ms", 5, idle),
+    await compare("resident memory", "MiB", 1, ({ operator }) => Promise.resolve(readMebibytes(operator.pid, "VmRSS"))),
+    await compare("CPU time of a restart", "ms", 5, async (harness) => {
+      await measureRestarts(harness, count, 1);
+      return readCpuMs(harness);
+    }),
+  ];
+}
+
+async function withHarness<T>(bench: Bench, root: string, body: (harness: Harness) => Promise<T>): Promise<T> {
   const plane = await startControlPlane();
   const cluster = Cluster.fromKubeconfig(plane.kubeconfigPath);
   let harness: Harness | undefined;
   try {
-    harness = await Harness.open(bench, plane, cluster);
-    const idle = await measureIdle(harness, bench.count(idleCount));
-    const atScale = await measureScale(harness);
-    return [...idle, ...atScale];
+    harness = await Harness.open(bench, root, plane, cluster);
+    return await body(harness);
   } finally {
     await harness?.close();
     cluster.close();
@@ -145,7 +215,8 @@ async function measureScale(harness: Harness): Promise<BenchResult[]> {
 
 type Sample = KubeObject & { readonly spec: { readonly virtualMachineTemplate: { readonly spec: MachineSpec } } };
 
-const readSample = (): Sample => parse(readFileSync(join(root, "config/samples/protected-vm.yaml"), "utf8")) as Sample;
+const readSample = (): Sample =>
+  parse(readFileSync(join(checkout, "config/samples/protected-vm.yaml"), "utf8")) as Sample;
 
 /** An API server on two cores takes minutes to store two thousand guests as it is. */
 function withoutDisks(sample: Sample): Sample {
@@ -168,10 +239,10 @@ const sum = (values: Iterable<number>): number => [...values].reduce((total, val
  * Time from process start until every object is reconciled. Restarts are graceful and release the leader lease, as in a
  * rollout.
  */
-async function measureRestarts(harness: Harness, count: number): Promise<readonly number[]> {
+async function measureRestarts(harness: Harness, count: number, restartsCount = 3): Promise<readonly number[]> {
   const times: number[] = [];
   harness.fake.isSilent = true; // A repeated reconcile would count as another object's first.
-  for (let time = 0; time < 3; time += 1) {
+  for (let time = 0; time < restartsCount; time += 1) {
     await harness.stopOperator();
     const startedAtMs = performance.now();
     await harness.startOperator();
@@ -234,6 +305,8 @@ class Harness {
   readonly bench: Bench;
   readonly cluster: Cluster;
   readonly fake: FakeCluster;
+  /** The source tree of the operator. */
+  readonly #root: string;
   readonly #plane: ControlPlane;
   readonly #certificate: TlsFiles;
   readonly #port: number;
@@ -244,11 +317,19 @@ class Harness {
 
   private constructor(
     bench: Bench,
-    parts: { plane: ControlPlane; cluster: Cluster; fake: FakeCluster; certificate: TlsFiles; port: number },
+    parts: {
+      root: string;
+      plane: ControlPlane;
+      cluster: Cluster;
+      fake: FakeCluster;
+      certificate: TlsFiles;
+      port: number;
+    },
   ) {
     this.bench = bench;
     this.cluster = parts.cluster;
     this.fake = parts.fake;
+    this.#root = parts.root;
     this.#plane = parts.plane;
     this.#certificate = parts.certificate;
     this.#port = parts.port;
@@ -258,8 +339,8 @@ class Harness {
     this.#agent = new Agent({ keepAlive: true, cert, key, ca, checkServerIdentity: () => undefined });
   }
 
-  static async open(bench: Bench, plane: ControlPlane, cluster: Cluster): Promise<Harness> {
-    await installKinds(cluster);
+  static async open(bench: Bench, root: string, plane: ControlPlane, cluster: Cluster): Promise<Harness> {
+    await installKinds(cluster, root);
     for (const name of [systemNamespace, `${systemNamespace}-guests`, tenantNamespace]) {
       await cluster.create({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
       await cluster.create({
@@ -270,7 +351,7 @@ class Harness {
     }
     const certificate = await issueCertificate(plane);
     const fake = await FakeCluster.start(cluster);
-    const harness = new Harness(bench, { plane, cluster, fake, certificate, port: await findFreePort() });
+    const harness = new Harness(bench, { root, plane, cluster, fake, certificate, port: await findFreePort() });
     await harness.startOperator();
     return harness;
   }
@@ -291,7 +372,11 @@ class Harness {
     const args = [
       // As the chart starts it.
       "--max-semi-space-size=4",
-      ...[join(root, "src/main/operator.ts"), `--namespace=${systemNamespace}`, "--hook-image=twinrun/hook:bench"],
+      ...[
+        join(this.#root, "src/main/operator.ts"),
+        `--namespace=${systemNamespace}`,
+        "--hook-image=twinrun/hook:bench",
+      ],
       ...[`--identity=operator-${this.#startsCount}`, `--kubeconfig=${this.#plane.kubeconfigPath}`, "--log-level=warn"],
       "--max-replicas-per-node=0",
       `--metrics=127.0.0.1:${this.#port}`,
@@ -398,7 +483,7 @@ class Harness {
   }
 }
 
-async function installKinds(cluster: Cluster): Promise<void> {
+async function installKinds(cluster: Cluster, root: string): Promise<void> {
   const files = [
     ...customResources.map(({ plural }) => `crds/${plural}.yaml`),
     "test/lab/kubernetes/kubevirt-crds.yaml",
@@ -422,7 +507,7 @@ async function installKinds(cluster: Cluster): Promise<void> {
 async function issueCertificate(plane: ControlPlane): Promise<TlsFiles> {
   const directory = join(dirname(plane.kubeconfigPath), "pki");
   const { stdout } = await promisify(execFile)(process.execPath, [
-    ...[join(root, "src/main/pki.ts"), "--dir", directory, "--quorum", "operator"],
+    ...[join(checkout, "src/main/pki.ts"), "--dir", directory, "--quorum", "operator"],
   ]);
   return JSON.parse(stdout.split("\n")[0] ?? "") as TlsFiles;
 }
