@@ -426,6 +426,7 @@ export class Agent implements NodeControl {
         this.#linkMeter.forget(guest);
         this.#couriers.onEngineReport(guest, {});
       },
+      linkSuspected: () => this.#uplinks.refresh(),
       groupCutUpdated: (guest, update) => this.#couriers.groupCutter.onEngineUpdate(guest, update),
       faulted: (guest, fault) => {
         this.#faults.record(guest, { ...fault, tag: "faulted", node: fault.node ?? node });

@@ -29,6 +29,7 @@ export interface GuestListener {
   reported(guest: string, report: EngineReport): void;
   changed(guest: string, transition: EngineTransition): void;
   engineEnded(guest: string, ended: EngineEnded): void;
+  linkSuspected(): void;
   groupCutUpdated(guest: string, update: GroupCutUpdate): void;
   faulted(guest: string, fault: Fault): void;
   repaired(guest: string, repair: Repair): void;

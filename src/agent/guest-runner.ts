@@ -470,6 +470,9 @@ export class GuestRunner {
         this.#options.listener.changed(this.#guest, message.transition);
         this.#thawAfterTakeover(message.transition);
         break;
+      case "linkSuspected":
+        this.#options.listener.linkSuspected();
+        break;
       case "groupCutNews":
         this.#options.listener.groupCutUpdated(this.#guest, message.news);
         break;

@@ -49,6 +49,8 @@ type WatchedGuest = {
 };
 
 const CHECK_MS = 250;
+/** Every engine of a node asks for a check when the links fail. */
+const FRESH_MS = 10;
 /** Leaves time for the host to finish configuring a new bridge, which may include the port. */
 const REPAIR_DELAY_MS = 5_000;
 
@@ -57,6 +59,7 @@ export class UplinkMonitor {
   readonly #derived: DerivedUplinks;
   readonly #guests = new WeakMap<GuestRunner, WatchedGuest>();
   #uplinks: readonly UplinkStatus[] = [];
+  #checkedAtMs = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: UplinkMonitorOptions) {
@@ -67,6 +70,13 @@ export class UplinkMonitor {
   start(): void {
     this.#check();
     this.#timer = setInterval(() => this.#check(), CHECK_MS);
+  }
+
+  /** Checks at once, for an engine that is about to act on the state of its uplinks. */
+  refresh(): void {
+    if (monotonicMs() - this.#checkedAtMs >= FRESH_MS) {
+      this.#check();
+    }
   }
 
   close(): void {
@@ -95,6 +105,7 @@ export class UplinkMonitor {
   #check(): void {
     const { runners, uplinks, derivesUplinks, heartbeats } = this.#options;
     const nowMs = monotonicMs();
+    this.#checkedAtMs = nowMs;
     const assigned = [...runners.values()].flatMap(({ assignment }) => assignment.uplinks ?? []);
     const configured = readUplinks(assigned.length === 0 ? uplinks : [...new Set(assigned)]);
     const isDerived = derivesUplinks && configured.length === 0;

@@ -12,7 +12,7 @@ import { ResyncWatch } from "../../src/replication/engine/session/resync-progres
 import { Sessions } from "../../src/replication/engine/session/sessions.ts";
 import { SideMachine, type AppliedStep } from "../../src/replication/engine/side-machine.ts";
 import { GuestTakeover } from "../../src/replication/engine/takeover.ts";
-import { decideProbeRole, type ProbeLimit } from "../../src/replication/core/host-probe.ts";
+import { decideProbeRole, type ProbeLimit, type StoreKind } from "../../src/replication/core/host-probe.ts";
 import type { StandbyPosition, MachineLayout, Message } from "../../src/replication/core/messages.ts";
 import {
   type Effect,
@@ -117,6 +117,14 @@ export class SimEngine {
     return this.#links.prober.limit;
   }
 
+  #readStoreKind(): StoreKind {
+    const witness = this.#world.pairStore?.witnesses[this.#host.node];
+    if (witness === undefined) {
+      return "shared";
+    }
+    return witness.kind === "none" ? "pairWithoutWitness" : "pair";
+  }
+
   get acceptsLinks(): boolean {
     return !this.#process.isDead && this.#links.isListening;
   }
@@ -129,7 +137,7 @@ export class SimEngine {
       probes: {
         agentId: this.#host.bootsCount,
         role: () => decideProbeRole({ probeHosts: this.#world.probesHosts }, this.side),
-        hasPairStore: () => this.#world.pairStore !== undefined,
+        readStore: () => this.#readStoreKind(),
       },
       onUp: (link) => {
         this.post({ tag: "linkUp", link });

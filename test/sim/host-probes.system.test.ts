@@ -2,6 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import type { ProbeLimit } from "../../src/replication/core/host-probe.ts";
+import { planTiming } from "../../src/replication/core/timing.ts";
 import type { SimHost } from "./host.ts";
 import { LINKS, peerOf } from "./network.ts";
 import { createSteps } from "./quorum-loss.ts";
@@ -85,7 +86,19 @@ test.each([
 });
 
 test("with a pair store the loss of a host is detected early too", async () => {
-  expect(Math.max(...(await run({ witness: "quorum" }, losePrimary)))).toBeLessThan(230 + STEP_MS);
+  // The standby's next heartbeat, its wait of 150 ms, and the grace period.
+  const { heartbeatMs, graceUnreachableMs } = planTiming();
+  const limitMs = heartbeatMs + 150 + graceUnreachableMs;
+  expect(Math.max(...(await run({ witness: "quorum" }, losePrimary)))).toBeLessThan(limitMs);
+});
+
+test("without a witness, a partition that is shorter than the timeout causes no split brain", async () => {
+  const states = await run({ witness: "none" }, async ({ world, primary, standby, pass }) => {
+    world.faults.apply("allLinksCut", primary.node, 280);
+    await pass(280);
+    return [readLimit(primary).reason, primary.engine?.state, standby.engine?.state].join();
+  });
+  expect(new Set(states)).toEqual(new Set(["noWitness,protected,holding"]));
 });
 
 test("HighAvailability waits for its timeout", async () => {

@@ -2,6 +2,7 @@
  * Links of a simulated engine, over the fake network of network.ts. Heartbeats, host probes and reconnect backoff are
  * production code.
  */
+import { present } from "../../src/lib/assert.ts";
 import { type HeartbeatLimits, Heartbeats } from "../../src/replication/engine/session/heartbeats.ts";
 import { HostProber, type HostProberOptions } from "../../src/replication/engine/session/host-prober.ts";
 import { DIAL_TIMING, planPauseMs } from "../../src/replication/engine/session/peer-links.ts";
@@ -15,7 +16,7 @@ export type SimLinksOptions = {
   readonly world: World;
   readonly node: NodeName;
   readonly process: SimProcess;
-  readonly probes: Pick<HostProberOptions, "agentId" | "role" | "hasPairStore">;
+  readonly probes: Pick<HostProberOptions, "agentId" | "role" | "readStore">;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
   readonly onEchoed: (sinceMs: number, leaseMs: number) => void;
@@ -38,6 +39,7 @@ export class SimLinks {
       ...options.probes,
       time: options.process.time,
       readProgress: (link) => this.find(link)?.readProgress(),
+      confirm: (link, onResponse) => present(this.find(link), "a link that is up").confirm(onResponse),
       onUnreachable: (link) => this.find(link)?.abandon("unreachable"),
     });
     this.#heartbeats = new Heartbeats({

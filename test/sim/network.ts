@@ -94,6 +94,14 @@ export class Endpoint {
     return { sentBytes: sentCount, acknowledgedBytes: acknowledgedCount, silentMs };
   }
 
+  /** Tries a new connection on this link, and returns a function that cancels the attempt. */
+  confirm(onResponse: () => void): () => void {
+    let isCancelled = false;
+    const { connection, node } = this;
+    connection.sendSegment(node, () => connection.sendSegment(peerOf(node), () => !isCancelled && onResponse()));
+    return () => (isCancelled = true);
+  }
+
   send(frame: Frame, isUrgent: boolean): void {
     if (this.isOpen && !this.#isClosing) {
       this.connection.transmit(this.node, frame, isUrgent);
@@ -194,6 +202,14 @@ export class Connection {
     });
   }
 
+  /** Sends a segment from a kernel, which does not repeat it. */
+  sendSegment(from: NodeName, onArrival: () => void): void {
+    const path = this.#world.path(this.#link, from);
+    if (this.#world.hosts[from].isOn && !path.isCut) {
+      this.later(path.propagationMs + path.slowMs, onArrival);
+    }
+  }
+
   #hear({ tcp }: Endpoint, acknowledgedCount: number): void {
     tcp.heardAtMs = this.nowMs;
     tcp.acknowledgedCount = Math.max(tcp.acknowledgedCount, acknowledgedCount);
@@ -203,13 +219,12 @@ export class Connection {
     if (!this.#world.probesHosts || this.#acknowledging.has(end)) {
       return;
     }
-    const path = this.#world.path(this.#link, end.node);
     this.#acknowledging.add(end);
     this.later(DELAYED_ACK_MS, () => {
       const { receivedCount } = end.tcp;
       this.#acknowledging.delete(end);
-      if (end.isOpen && !path.isCut) {
-        this.later(path.propagationMs + path.slowMs, () => this.#hear(this.ends[peerOf(end.node)], receivedCount));
+      if (end.isOpen) {
+        this.sendSegment(end.node, () => this.#hear(this.ends[peerOf(end.node)], receivedCount));
       }
     });
   }

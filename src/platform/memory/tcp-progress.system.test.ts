@@ -1,4 +1,4 @@
-/** What host probes assume of Linux: it acknowledges for a process that does not read, and respects a closed window. */
+/** What host probes assume of Linux: it acknowledges for a process that does not read, until the window is closed. */
 import { expect, test } from "@jest/globals";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
@@ -9,7 +9,7 @@ import { readTcpProgress } from "./libc.ts";
 
 type Progress = NonNullable<ReturnType<typeof readTcpProgress>>;
 
-test("nothing stays unacknowledged while the peer does not read, also once its buffer is full", async () => {
+test("a peer that does not read acknowledges, and falls silent once its buffer is full", async () => {
   const server = createServer({ pauseOnConnect: true }).listen(0, "127.0.0.1");
   await once(server, "listening");
   const client = connect((server.address() as AddressInfo).port, "127.0.0.1").on("error", () => undefined);
@@ -33,8 +33,10 @@ test("nothing stays unacknowledged while the peer does not read, also once its b
     client.write(Buffer.alloc(1_000));
     expect((await waitFor(isSettled)).acknowledgedBytes - before).toBe(1_000);
     client.write(Buffer.alloc(64 * 2 ** 20));
-    const full = await waitFor((progress) => progress.acknowledgedBytes > before + 1_000 && isSettled(progress));
-    expect(full.sentBytes).toBeLessThan(32 * 2 ** 20);
+    const full = await waitFor(
+      ({ acknowledgedBytes, silentMs }) => acknowledgedBytes > before + 1_000 && silentMs >= 100,
+    );
+    expect(full.sentBytes).toBeGreaterThan(full.acknowledgedBytes);
     expect(readTcpProgress(-1)).toBeUndefined();
   } finally {
     [client, accepted].forEach((socket) => socket.destroy());

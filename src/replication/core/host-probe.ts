@@ -5,22 +5,26 @@
  * a link is unreachable when one has waited for `probeMs` and that kernel has sent nothing at all. An acknowledgement proves
  * nothing about the engine: it only leaves the link to the detection timeout.
  *
+ * One connection can be silent on a live host: its window is closed, a preempted process holds its socket's lock, or the timer of a
+ * delayed acknowledgement is late. So for the last part of the wait, a new connection must get no response either.
+ *
  * In a partition the primary must still reach the quorum first. From the last heartbeat that reached the standby, on a LAN:
  *
  *    50 ms   the primary sends the next one
- *   120 ms   that has waited for `probeMs`, so the primary asks the quorum
+ *   100 ms   both replicas try a new connection, and have their agents check the uplinks
+ *   120 ms   the heartbeat has waited for `probeMs`, so the primary asks the quorum
  *   120 ms   at the earliest, the standby closes the links
  *   150 ms   the standby asks, after its grace period (timing.ts)
  *
  * That needs the same limit on both sides. So each heartbeat offers one, the longer applies, and either side can decline.
  * Safety depends on the quorum alone. Pure: the shell supplies the time and the kernel's state.
  */
-import type { FailoverTiming } from "./assignment.ts";
+import type { FailoverTiming, QuorumStats } from "./assignment.ts";
 import type { Side } from "./side-state.ts";
 
 /** The state of a TCP connection in this host's kernel. */
 export type TcpProgress = {
-  /** Without the bytes that wait for the peer's window to open. */
+  /** Includes the bytes that the kernel cannot send, as when the interface is down. */
   readonly sentBytes: number;
   readonly acknowledgedBytes: number;
   /** The time since any segment arrived. */
@@ -30,9 +34,12 @@ export type TcpProgress = {
 /** `idle`: probes are enabled, but the side's state does not allow them. */
 export type ProbeRole = "disabled" | "idle" | "primary" | "standby";
 
+/** The kind of the quorum's store, as far as it affects the limit. */
+export type StoreKind = "shared" | "pair" | "pairWithoutWitness";
+
 /** The reason for a limit, or for its absence. A peer of a later release may name others. */
 export type ProbeReason =
-  "roundTrip" | "pairStore" | "falseAlarm" | "oneLink" | "notReady" | "disabled" | "peerDisabled";
+  "roundTrip" | "pairStore" | "noWitness" | "falseAlarm" | "oneLink" | "notReady" | "disabled" | "peerDisabled";
 
 /** Without `probeMs`, only the detection timeout applies. */
 export type ProbeLimit = { readonly probeMs?: number | undefined; readonly reason: string };
@@ -70,6 +77,15 @@ export function decideProbeRole({ probeHosts }: Pick<FailoverTiming, "probeHosts
   return isResumable ? "primary" : "idle";
 }
 
+/** Undefined while the active quorum does not respond. */
+export function findStoreKind(quorums: readonly QuorumStats[]): StoreKind | undefined {
+  const { pair, reachable = false } = quorums.find(({ inForce }) => inForce) ?? {};
+  if (pair === undefined) {
+    return reachable ? "shared" : undefined;
+  }
+  return pair.witness.kind === "none" ? "pairWithoutWitness" : "pair";
+}
+
 /** Follows a longer round trip at once and a shorter one later, in steps of 10 ms, so that the status seldom changes. */
 export function adaptToRoundTrip(held: HeldLimit, rttMs: number, nowMs: number): HeldLimit {
   const probeMs = PROBE_MS_MIN + 10 * Math.floor((ROUND_TRIPS_COUNT * rttMs) / 10);
@@ -86,24 +102,30 @@ export type OfferSituation = {
   readonly role: ProbeRole;
   /** The links that are up and have a measured round trip. */
   readonly linksCount: number;
-  readonly hasPairStore: boolean;
+  readonly store: StoreKind | undefined;
   readonly byRoundTrip: HeldLimit;
   readonly byFalseAlarm: HeldLimit;
   readonly nowMs: number;
 };
 
-/** One link is not enough: it may be silent for longer while a bond fails over or a switch converges. */
+/**
+ * One link is not enough: it may be silent for longer while a bond fails over or a switch converges. Without a witness both
+ * replicas continue in a partition, so a false alarm would cause split brain.
+ */
 export function planProbeOffer(situation: OfferSituation): ProbeLimit {
-  const { role, linksCount, hasPairStore, byRoundTrip, byFalseAlarm, nowMs } = situation;
+  const { role, linksCount, store, byRoundTrip, byFalseAlarm, nowMs } = situation;
   if (role === "disabled" || role === "idle") {
     return limitFor(role === "idle" ? "notReady" : role);
   }
   if (linksCount < 2) {
     return limitFor("oneLink");
   }
+  if (store === undefined || store === "pairWithoutWitness") {
+    return limitFor(store === undefined ? "notReady" : "noWitness");
+  }
   return [
     limitFor("roundTrip", byRoundTrip.probeMs),
-    limitFor("pairStore", hasPairStore ? PAIR_STORE_PROBE_MS : 0),
+    limitFor("pairStore", store === "pair" ? PAIR_STORE_PROBE_MS : 0),
     limitFor("falseAlarm", nowMs < byFalseAlarm.untilMs ? byFalseAlarm.probeMs : 0),
   ].reduce(selectLongerLimit);
 }
@@ -122,7 +144,10 @@ export const agreeOnLimit = (own: ProbeLimit, peer: ProbeLimit = limitFor("peerD
 export const decideHostSilenceMs = (role: ProbeRole, probeMs: number): number =>
   role === "primary" ? probeMs : PROBE_INTERVAL_MS + probeMs;
 
-/** A probe counts from when the kernel is seen to have sent it, so a delay in this process is not taken for one of the peer. */
+/** Returns the last part of the wait, in which a new connection is tried. It exceeds the round trip, and follows a delayed ACK. */
+export const decideConfirmationMs = (probeMs: number): number => (probeMs - 30) / 2;
+
+/** A probe counts from when the kernel is seen to have it, so a delay in this process is not taken for one of the peer. */
 export function observeProgress(pending: PendingProbes, tcp: TcpProgress, nowMs: number): PendingProbes {
   return [...pending, { atMs: nowMs, sentBytes: tcp.sentBytes }]
     .filter(({ sentBytes }) => sentBytes > tcp.acknowledgedBytes)
@@ -138,6 +163,7 @@ const WHY: ReadonlyMap<string, string> = new Map<ProbeReason, string>([
 const WHY_NOT: ReadonlyMap<string, string> = new Map<ProbeReason, string>([
   ["roundTrip", "the round trip is too long for host probes"],
   ["falseAlarm", "host probes are suspended for an hour after a false alarm"],
+  ["noWitness", "host probes need a witness"],
   ["oneLink", "host probes need two links"],
   ["disabled", "host probes need FaultTolerant, the setting probeHosts, and no failover.detectionTimeoutMs"],
   ["peerDisabled", "the other replica has host probes turned off, or runs a release before 0.5.0"],

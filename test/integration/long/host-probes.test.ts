@@ -4,12 +4,12 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
-import { createCluster } from "../../lab/cluster.ts";
+import { createCluster, type GuestView } from "../../lab/cluster.ts";
 import { defaultFailover, readDetection, waitForHostProbes } from "../../lab/detection.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
-import { withLab } from "../../lab/hosts.ts";
+import { deviceName, withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
-import { pairHosts, type PairHost, placeGuest } from "../../lab/placement.ts";
+import { otherHost, pairHosts, type PairHost, placeGuest } from "../../lab/placement.ts";
 import { expectUnnoticed, runWithClients, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
 import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
 
@@ -72,6 +72,61 @@ test("a stopped engine is left to the timeout, and a partition makes the probes 
     await cluster.waitFor("the VM runs alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
     lab.separateHosts(false);
     await waitForDetection(scenario, "after a false alarm");
+  }));
+
+const LINKS = ["replication1", "replication2"] as const;
+
+/** Returns the host that continues after `cut`, and protects the VM again. A reboot keeps the probes from backing off. */
+async function findWinner(scenario: Scenario, cut: (primary: PairHost) => void): Promise<"primary" | "standby"> {
+  const { lab, cluster } = scenario;
+  const [before] = await waitForHostProbes(cluster, waitTimeoutMs);
+  const primary = present(before?.primary, "a primary");
+  cut(primary);
+  const findAlone = ([view]: readonly GuestView[]): PairHost | undefined =>
+    pairHosts.find((host) => view?.sides[host]?.report?.state === "alone");
+  const views = await cluster.waitFor("the VM runs alone", (all) => findAlone(all) !== undefined, waitTimeoutMs);
+  const winner = present(findAlone(views), "a winner");
+  await cluster.powerOff(otherHost(winner));
+  lab.setInterfaces(winner, "up");
+  lab.plugCable("guest", primary);
+  LINKS.forEach((link) => lab.restoreLink(link));
+  cluster.powerOn(otherHost(winner));
+  await waitUntilOn(scenario, winner);
+  return winner === primary ? "primary" : "standby";
+}
+
+test("a primary whose kernel cannot send on the links continues", () =>
+  runWithClients({ failover: defaultFailover }, async (scenario) => {
+    const disable = LINKS.map((link) => `link set ${deviceName[link]} down`).join("\\n");
+    const cut = (primary: PairHost): unknown =>
+      scenario.lab.run(primary, ["sh", "-c", `printf '${disable}\\n' | ip -batch -`]);
+    expect(await findWinner(scenario, cut)).toBe("primary");
+  }));
+
+test("a primary that loses its uplink together with the links yields, wherever the agent is between two checks", () =>
+  runWithClients({ failover: defaultFailover }, async (scenario) => {
+    const { lab } = scenario;
+    for (let round = 0; round < 5; round += 1) {
+      const winner = await findWinner(scenario, (primary) => {
+        lab.pullCable("guest", primary);
+        LINKS.forEach((link) => lab.cutLink(link, primary));
+      });
+      expect(winner).toBe("standby");
+    }
+  }));
+
+test("without a witness the probes are off, because a short partition would cause split brain", () =>
+  runWithClients({ failover: defaultFailover, store: "pair without witness" }, async (scenario) => {
+    const { cluster, guest } = scenario;
+    await cluster.waitUntilRedundant(waitTimeoutMs);
+    await cluster.waitFor(
+      "the limit is settled",
+      ([view]) => view !== undefined && /a pair store|a witness/.test(readDetection(view)),
+      waitTimeoutMs,
+    );
+    expect(readDetection(await cluster.readGuest(guest.name))).toContain(
+      "timeout of 500 ms: host probes need a witness",
+    );
   }));
 
 test("a peer of 0.4.0 works in both roles, with the timeout alone", () =>

@@ -9,8 +9,8 @@ const LINKS = ["one", "two"];
 const OFFER = { probeMs: 70, probeReason: "roundTrip", agentId: 1 };
 const INTERVAL_MS = 50;
 
-/** `readKernel` gets the time since the start. */
-function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | undefined) {
+/** `readKernel` gets the time since the start. Until `respondsUntilMs`, a new connection gets a response after 1 ms. */
+function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | undefined, respondsUntilMs = 0) {
   const clock = new Clock();
   const after = (delayMs: number, run: () => void): (() => void) => {
     const task = clock.after(delayMs, run);
@@ -21,7 +21,8 @@ function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | und
     time: { nowMs: () => clock.nowMs, after, afterReading: after },
     agentId: 2,
     role: () => role,
-    hasPairStore: () => false,
+    readStore: () => "shared",
+    confirm: (_, onResponse) => (clock.nowMs < respondsUntilMs ? after(1, onResponse) : () => undefined),
     readProgress: () => readKernel(clock.nowMs),
     onUnreachable: (link) => {
       closedAtMs.push(clock.nowMs);
@@ -54,7 +55,7 @@ test.each<[string, ProbeRole, (nowMs: number) => TcpProgress | undefined, number
   ["a dead host, for a primary", "primary", dead, [70, 70]],
   ["a dead host, for a standby", "standby", dead, [120, 120]],
   ["a dead host, during a resync", "idle", dead, []],
-  ["a closed window", "primary", (nowMs) => ({ ...dead(nowMs), sentBytes: 0 }), []],
+  ["a connection on which nothing waits", "primary", (nowMs) => ({ ...dead(nowMs), sentBytes: 0 }), []],
   ["a lost segment, while others arrive", "primary", (nowMs) => ({ ...dead(nowMs), silentMs: nowMs % 60 }), []],
   ["a kernel that reports nothing", "primary", () => undefined, []],
   [
@@ -73,6 +74,15 @@ test.each<[string, ProbeRole, (nowMs: number) => TcpProgress | undefined, number
   const { closedAtMs, tick } = start(role, readKernel);
   tick(10);
   expect(closedAtMs).toEqual(expected);
+});
+
+test.each([
+  ["primary", 340],
+  ["standby", 322],
+] as const)("a %s tolerates silent connections for as long as the kernel responds to new ones", (role, expectedMs) => {
+  const { closedAtMs, tick } = start(role, dead, 300);
+  tick(10);
+  expect(closedAtMs).toEqual([expectedMs, expectedMs]);
 });
 
 test("after a pause of this host, its kernel gets time to read what has arrived", () => {

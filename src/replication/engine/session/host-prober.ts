@@ -3,6 +3,7 @@ import {
   adaptToRoundTrip,
   agreeOnLimit,
   backOff,
+  decideConfirmationMs,
   decideHostSilenceMs,
   NO_HELD_LIMIT,
   observeProgress,
@@ -11,6 +12,7 @@ import {
   PROBE_INTERVAL_MS,
   type ProbeLimit,
   type ProbeRole,
+  type StoreKind,
   type TcpProgress,
 } from "../../core/host-probe.ts";
 import type { Message } from "../../core/messages.ts";
@@ -23,13 +25,22 @@ export type HostProberOptions = {
   /** Changes when the host reboots, and not when an engine restarts. */
   readonly agentId: number;
   readonly role: () => ProbeRole;
-  /** May be false while the store does not respond. */
-  readonly hasPairStore: () => boolean;
+  /** Undefined while the store does not respond. */
+  readonly readStore: () => StoreKind | undefined;
   /** Undefined if the kernel does not report it. */
   readonly readProgress: (link: string) => TcpProgress | undefined;
+  /** Tries a new connection on a link that is about to be closed. Returns a function that cancels the attempt. */
+  readonly confirm: (link: string, onResponse: () => void) => () => void;
   /** The link must be closed. */
   readonly onUnreachable: (link: string) => void;
   readonly onFalseAlarm?: ((probeMs: number) => void) | undefined;
+};
+
+type ProbedLink = {
+  probes: PendingProbes;
+  confirmation?: { readonly atMs: number; readonly cancel: () => void } | undefined;
+  /** When the peer's kernel last responded to a new connection. */
+  respondedAtMs: number;
 };
 
 /** After a longer delay the whole host may have been paused, and its kernel may not have read its input yet. */
@@ -38,10 +49,10 @@ const LATE_MS = 20;
 export class HostProber {
   readonly #options: HostProberOptions;
   /** Has an entry for each link that is up. */
-  readonly #probes = new Map<string, PendingProbes>();
+  readonly #links = new Map<string, ProbedLink>();
   #byRoundTrip = NO_HELD_LIMIT;
   #byFalseAlarm = NO_HELD_LIMIT;
-  #hasPairStore = false;
+  #store: StoreKind | undefined;
   #offer: ProbeLimit = { reason: "notReady" };
   /** Only a heartbeat changes it, so it still applies to the last link of a failed host. */
   #agreed: ProbeLimit = this.#offer;
@@ -65,12 +76,13 @@ export class HostProber {
   }
 
   add(link: string): void {
-    this.#probes.set(link, []);
+    this.#links.set(link, { probes: [], respondedAtMs: -Infinity });
   }
 
   remove(link: string): void {
-    this.#probes.delete(link);
-    if (this.#probes.size === 0) {
+    cancelConfirmation(this.#links.get(link));
+    this.#links.delete(link);
+    if (this.#links.size === 0) {
       this.#agreed = { reason: "notReady" };
     }
   }
@@ -79,7 +91,7 @@ export class HostProber {
   renewOffer(rttsMs: readonly number[]): ProbeFields {
     const { role, time, agentId } = this.#options;
     if (role() === "primary" || role() === "standby") {
-      this.#hasPairStore ||= this.#options.hasPairStore();
+      this.#store = this.#options.readStore() ?? this.#store;
       this.#byRoundTrip = adaptToRoundTrip(this.#byRoundTrip, Math.max(0, ...rttsMs), time.nowMs());
     }
     this.#offer = this.#planOffer(rttsMs.length);
@@ -91,7 +103,7 @@ export class HostProber {
     return planProbeOffer({
       role: role(),
       linksCount,
-      hasPairStore: this.#hasPairStore,
+      store: this.#store,
       byRoundTrip: this.#byRoundTrip,
       byFalseAlarm: this.#byFalseAlarm,
       nowMs: time.nowMs(),
@@ -106,17 +118,19 @@ export class HostProber {
     }
     this.#alarmProbeMs = undefined;
     this.#peerAgentId = agentId;
-    const own = this.#probes.size < 2 ? this.#planOffer(this.#probes.size) : this.#offer;
+    const own = this.#links.size < 2 ? this.#planOffer(this.#links.size) : this.#offer;
     this.#agreed = agreeOnLimit(own, probeReason === undefined ? undefined : { probeMs, reason: probeReason });
   }
 
   /** Call it after sending heartbeats, with the delay of that call and the time until the next one. */
   check(lateMs: number, nextInMs: number): void {
-    this.close();
+    this.#cancelCheck?.();
     const { time } = this.#options;
     const { probeMs } = this.limit;
     const nowMs = time.nowMs();
-    const leftByLink = [...this.#probes.keys()].map((link) => [link, this.#observe(link, probeMs, nowMs)] as const);
+    const leftByLink = [...this.#links].map(
+      ([link, state]) => [link, this.#observe(link, state, probeMs, nowMs)] as const,
+    );
     const due = lateMs > LATE_MS ? [] : leftByLink.filter(([, leftMs]) => leftMs <= 0).map(([link]) => link);
     const pending = leftByLink.filter(([link]) => !due.includes(link));
     const inMs = Math.ceil(Math.min(...pending.map(([, leftMs]) => (leftMs > 0 ? leftMs : LATE_MS / 2))));
@@ -127,24 +141,51 @@ export class HostProber {
       });
     }
     for (const link of due) {
-      this.#alarmProbeMs = this.#probes.size === 1 ? probeMs : undefined;
+      this.#alarmProbeMs = this.#links.size === 1 ? probeMs : undefined;
       this.#options.onUnreachable(link);
     }
   }
 
-  /** Returns the time until the link is unreachable if nothing arrives. */
-  #observe(link: string, probeMs: number | undefined, nowMs: number): number {
+  /** Returns the time until the link's next step if nothing arrives: first the confirmation, and then its end. */
+  #observe(link: string, state: ProbedLink, probeMs: number | undefined, nowMs: number): number {
+    const leftMs = this.#measureWait(link, state, probeMs, nowMs);
+    const confirmationMs = decideConfirmationMs(probeMs ?? 0);
+    if (leftMs > confirmationMs) {
+      cancelConfirmation(state);
+      return leftMs - confirmationMs;
+    }
+    state.confirmation ??= {
+      atMs: nowMs,
+      cancel: this.#options.confirm(link, () => {
+        state.confirmation = undefined;
+        state.probes = [];
+        state.respondedAtMs = this.#options.time.nowMs();
+      }),
+    };
+    return Math.max(leftMs, state.confirmation.atMs + confirmationMs - nowMs);
+  }
+
+  /** Returns the time until the link's connection has been silent for too long. */
+  #measureWait(link: string, state: ProbedLink, probeMs: number | undefined, nowMs: number): number {
     const tcp = probeMs === undefined ? undefined : this.#options.readProgress(link);
-    const probes = tcp === undefined ? [] : observeProgress(this.#probes.get(link) ?? [], tcp, nowMs);
-    const [oldest] = probes;
-    this.#probes.set(link, probes);
-    return probeMs === undefined || tcp === undefined || oldest === undefined
-      ? Infinity
-      : Math.max(oldest.atMs + probeMs - nowMs, decideHostSilenceMs(this.#options.role(), probeMs) - tcp.silentMs);
+    state.probes = tcp === undefined ? [] : observeProgress(state.probes, tcp, nowMs);
+    const [oldest] = state.probes;
+    if (probeMs === undefined || tcp === undefined || oldest === undefined) {
+      return Infinity;
+    }
+    const silentMs = Math.min(tcp.silentMs, nowMs - state.respondedAtMs);
+    return Math.max(oldest.atMs + probeMs - nowMs, decideHostSilenceMs(this.#options.role(), probeMs) - silentMs);
   }
 
   close(): void {
     this.#cancelCheck?.();
-    this.#cancelCheck = undefined;
+    this.#links.forEach(cancelConfirmation);
+  }
+}
+
+function cancelConfirmation(state: ProbedLink | undefined): void {
+  if (state?.confirmation !== undefined) {
+    state.confirmation.cancel();
+    state.confirmation = undefined;
   }
 }

@@ -4,6 +4,7 @@
  * A link is up while its connection has recently received data (heartbeats.ts). A silent one is closed here, which the
  * state machine gets as `linkDown` by "silent". If the peer's kernel is silent too, that happens earlier, by "unreachable".
  */
+import { present } from "../../../lib/assert.ts";
 import type { Link } from "../../core/assignment.ts";
 import { encodeMessage, type Frame } from "../../core/frames.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
@@ -12,7 +13,8 @@ import { downgradeMessage } from "../../core/revision.ts";
 import type { LinkLossCause } from "../../core/side-state.ts";
 import { isTakeoverState } from "../../core/standby.ts";
 import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { limitUnsentBytes, readTcpProgress } from "../../../platform/memory/libc.ts";
+import { probeConnection } from "../../../platform/net/connection-probe.ts";
+import { acknowledgeNow, limitUnsentBytes, readTcpProgress } from "../../../platform/memory/libc.ts";
 import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
@@ -29,7 +31,9 @@ export type LinksOptions = {
   readonly credentials: TlsCredentials;
   /** The name of the state machine's state. */
   readonly state: () => string;
-  readonly probes?: Pick<HostProberOptions, "agentId" | "role" | "hasPairStore" | "onFalseAlarm"> | undefined;
+  readonly probes?: Pick<HostProberOptions, "agentId" | "role" | "readStore" | "onFalseAlarm"> | undefined;
+  /** Called shortly before host probes would close a link. */
+  readonly onSuspected?: (() => void) | undefined;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
   readonly onEchoed: HeartbeatsOptions["onEchoed"];
@@ -61,9 +65,10 @@ export class Links {
     this.#options = options;
     this.chooser = new LinkChooser({ ...options, links: options.links.map(({ name }) => name), time: processTime });
     this.prober = new HostProber({
-      ...(options.probes ?? { agentId: 0, role: () => "disabled", hasPairStore: () => false }),
+      ...(options.probes ?? { agentId: 0, role: () => "disabled", readStore: () => undefined }),
       time: processTime,
       readProgress: (link) => readTcpProgress(this.#connections.get(link)?.fileDescriptor ?? -1),
+      confirm: (link, onResponse) => this.#confirm(link, onResponse),
       onUnreachable: (link) => this.#abandon(link, "unreachable"),
     });
     this.#heartbeats = new Heartbeats({
@@ -226,6 +231,10 @@ export class Links {
     }
     if (frame.tag === "message" && frame.message.tag === "heartbeat") {
       this.#heartbeats.receive(link, frame.message);
+      if (this.#mode === "listen" && this.prober.limit.probeMs !== undefined) {
+        // A delay would use up more than half of the primary's limit, and leave the rest for a pause of this host.
+        acknowledgeNow(connection.fileDescriptor ?? -1);
+      }
       return;
     }
     this.#heartbeats.recordReceived(link);
@@ -234,6 +243,13 @@ export class Links {
     } else {
       this.#options.onData(link, frame);
     }
+  }
+
+  /** Firewalls allow the engines' port in both directions. A primary does not listen on it, so its kernel refuses. */
+  #confirm(link: string, onResponse: () => void): () => void {
+    const { remote, localHost } = present(this.#connections.get(link), "a link that is up");
+    this.#options.onSuspected?.();
+    return probeConnection({ host: remote.host, port: this.#options.port }, localHost, onResponse);
   }
 
   #abandon(link: string, by: LinkLossCause): void {
