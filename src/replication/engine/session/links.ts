@@ -24,6 +24,11 @@ import { HostProber, type HostProberOptions } from "./host-prober.ts";
 import { LinkChooser } from "./link-chooser.ts";
 import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 
+type ProbeOptions = Pick<HostProberOptions, "agentId" | "role" | "readStore" | "onFalseAlarm"> & {
+  /** Called shortly before host probes would close a link. */
+  readonly onSuspected: () => void;
+};
+
 export type LinksOptions = {
   readonly links: readonly Link[];
   readonly port: number;
@@ -31,9 +36,7 @@ export type LinksOptions = {
   readonly credentials: TlsCredentials;
   /** The name of the state machine's state. */
   readonly state: () => string;
-  readonly probes?: Pick<HostProberOptions, "agentId" | "role" | "readStore" | "onFalseAlarm"> | undefined;
-  /** Called shortly before host probes would close a link. */
-  readonly onSuspected?: (() => void) | undefined;
+  readonly probes?: ProbeOptions | undefined;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
   readonly onEchoed: HeartbeatsOptions["onEchoed"];
@@ -248,7 +251,7 @@ export class Links {
   /** Firewalls allow the engines' port in both directions. A primary does not listen on it, so its kernel refuses. */
   #confirm(link: string, onResponse: () => void): () => void {
     const { remote, localHost } = present(this.#connections.get(link), "a link that is up");
-    this.#options.onSuspected?.();
+    this.#options.probes?.onSuspected();
     return probeConnection({ host: remote.host, port: this.#options.port }, localHost, onResponse);
   }
 
