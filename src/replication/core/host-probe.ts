@@ -93,7 +93,7 @@ export function adaptToRoundTrip(held: HeldLimit, rttMs: number, nowMs: number):
 }
 
 /** Doubles the limit that has failed. That may have been the peer's, so the back-off grows also if each alarm ends an engine. */
-export const backOff = (failedProbeMs: number, nowMs: number): HeldLimit => ({
+export const raiseAfterFalseAlarm = (failedProbeMs: number, nowMs: number): HeldLimit => ({
   probeMs: 2 * failedProbeMs,
   untilMs: nowMs + BACK_OFF_MS,
 });

@@ -2,7 +2,7 @@
 import {
   adaptToRoundTrip,
   agreeOnLimit,
-  backOff,
+  raiseAfterFalseAlarm,
   decideConfirmationMs,
   decideHostSilenceMs,
   NO_HELD_LIMIT,
@@ -113,7 +113,7 @@ export class HostProber {
   /** An alarm was false if the peer returns with the same agent, because its host has not failed then. */
   receive({ probeMs, probeReason, agentId }: ProbeFields): void {
     if (this.#alarmProbeMs !== undefined && agentId === this.#peerAgentId) {
-      this.#byFalseAlarm = backOff(this.#alarmProbeMs, this.#options.time.nowMs());
+      this.#byFalseAlarm = raiseAfterFalseAlarm(this.#alarmProbeMs, this.#options.time.nowMs());
       this.#options.onFalseAlarm?.(this.#alarmProbeMs);
     }
     this.#alarmProbeMs = undefined;
