@@ -63,8 +63,9 @@ test("[pod-port-lost] the uplink of a VM in a pod is the cable of the node's bri
     pod.ip("link add k6t-eth0 up type bridge", "link set tap0 master k6t-eth0 up");
     expect(await read()).toEqual({ uplinks: [], lostPorts: [], problem: "lan has no physical port" });
 
-    node.ip(`link add cable up master lan type veth peer name switch netns ${pod.pid}`);
-    node.ip(`link add veth02 up master lan type veth peer name neighbor netns ${pod.pid}`);
+    // By their indexes, the cable and the neighbor's port look like the two ends of one veth.
+    node.ip(`link add cable index 40 up master lan type veth peer name switch index 41 netns ${pod.pid}`);
+    node.ip(`link add veth02 index 41 up master lan type veth peer name neighbor index 40 netns ${pod.pid}`);
     pod.ip("link set switch up", "link set neighbor up");
     await waitFor(true);
     expect(await read()).toEqual({ uplinks: [{ name: "cable", up: true }], lostPorts: [] });

@@ -42,7 +42,10 @@ function readInterface(base: string, name: string): NetInterface | undefined {
     : { master, lowers, ...readLinkage(base, name) };
 }
 
-/** Each namespace numbers its interfaces by itself, so only a mutual reference shows a pair. */
+/**
+ * Each namespace numbers its interfaces by itself, so only a mutual reference shows a pair. Even that can be a coincidence, and
+ * among the many ports of pods it is a likely one.
+ */
 function readLinkage(base: string, name: string): Pick<NetInterface, "kind" | "peer"> {
   const [index, link] = [readText(`${base}/${name}/ifindex`), readText(`${base}/${name}/iflink`)];
   if (link === index) {
@@ -50,10 +53,8 @@ function readLinkage(base: string, name: string): Pick<NetInterface, "kind" | "p
     return { kind: base === HOST ? "stacked" : "linked" };
   }
   const other = findByIndex(base, link);
-  return {
-    kind: "linked",
-    peer: other !== undefined && readText(`${base}/${other}/iflink`) === index ? other : undefined,
-  };
+  const isPeer = other !== undefined && !POD_PORT.test(other) && readText(`${base}/${other}/iflink`) === index;
+  return { kind: "linked", peer: isPeer ? other : undefined };
 }
 
 /** Returns a reader that reads each of this host's interfaces once. */

@@ -133,6 +133,7 @@ const cutPower = (host: DebianHost): Promise<void> =>
 const step = createSteps(async () => {
   for (const host of [a, b, witness].filter(({ isPoweredOn }) => isPoweredOn)) {
     log(await host.run("kubectl get pods,vmi --all-namespaces --output wide --request-timeout 10s").catch(String));
+    log(await host.run("ip -oneline link").catch(String));
     log(await host.run("journalctl --unit k3s --lines 20").catch(String));
     log(await host.run("tail --lines 20 /var/log/{kubelet,etcd,kube-apiserver}.log").catch(String));
   }
