@@ -10,7 +10,7 @@ import { DR_POLICY_REASONS, PROTECTED_VM_REASONS, SPLIT_SITE_PAIR_REASONS } from
 import { LIVE_PROTECTION_REASONS } from "../src/api/live-protection.ts";
 import { customResources } from "../src/api/custom-resources.ts";
 import { parseWatchdogConfig } from "../src/monitoring/api/watchdog-config.ts";
-import { parseCommandLine } from "../src/ui/cli/shell/command-line.ts";
+import { parseCommandLine } from "../src/ui/cli/command-line.ts";
 import { isJson, type Json } from "../src/lib/json-merge.ts";
 import { parseVaultConfig } from "../src/recovery/api/vault-config.ts";
 import { parseVaultCommand, VAULT_PROGRAM } from "../src/recovery/vault/cli/vault-command.ts";

@@ -15,15 +15,9 @@ import { VAULT_PROGRAM } from "../../src/recovery/vault/cli/vault-command.ts";
 import { QUORUM_PROGRAM } from "../../src/replication/quorum/quorum-flags.ts";
 import { VOLUME_PROGRAM } from "../../src/transfer/volume/volume-flags.ts";
 import { EXIT_STATUSES } from "../../src/ui/cli/shell/cli-failure.ts";
-import {
-  COMMAND_NAMES,
-  type CommandName,
-  COMMANDS,
-  COMMON_FLAGS,
-  FLAGS,
-  resolveFlags,
-} from "../../src/ui/cli/shell/command-table.ts";
-import { describeFlag } from "../../src/ui/cli/shell/help.ts";
+import { COMMAND_NAMES, type CommandName, COMMANDS } from "../../src/ui/cli/command-table.ts";
+import { COMMON_FLAGS } from "../../src/ui/cli/shell/command.ts";
+import { describeFlag } from "../../src/ui/cli/help.ts";
 import { CONSOLE_PROGRAM } from "../../src/ui/console/console-flags.ts";
 import {
   code,
@@ -81,8 +75,8 @@ function formatPluginCommand(name: CommandName): readonly string[] {
     wait: waits?.isDefault === true ? "on" : "off",
     browser: "on",
   };
-  const entries = flags.map((flag) => ({
-    ...toEntry(flag, { ...resolveFlags(name)[flag], help: describeFlag(name, flag) }),
+  const entries = Object.entries(flags).map(([flag, spec]) => ({
+    ...toEntry(flag, { ...spec, help: describeFlag(name, flag) }),
     default: defaults[flag],
   }));
   return [
@@ -120,7 +114,7 @@ function formatProgram(program: ProgramSpec): readonly string[] {
 
 export function generateCliPage(): string {
   const commands = COMMAND_NAMES.map((name) => [`[${name}](#${name})`, toSentence(COMMANDS[name].summary)]);
-  const commonFlags = COMMON_FLAGS.map((name) => toEntry(name, FLAGS[name]));
+  const commonFlags = Object.entries(COMMON_FLAGS).map(([name, flag]) => toEntry(name, flag));
   const statuses = Object.values(EXIT_STATUSES).map(({ status, means }) => [`${status}`, toSentence(means)]);
   return formatPage("Command reference", "the flag tables of the programs", INTRODUCTION, [
     "## kubectl twinrun",

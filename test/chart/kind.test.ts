@@ -5,7 +5,7 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symli
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
-import { parseCommandLine } from "../../src/ui/cli/shell/command-line.ts";
+import { parseCommandLine } from "../../src/ui/cli/command-line.ts";
 import { readPin } from "../lab/kubernetes/programs.ts";
 import { optionalParts, templateChart } from "./chart.ts";
 

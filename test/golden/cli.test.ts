@@ -1,14 +1,14 @@
 /** Golden output of kubectl twinrun: cli/NAME.txt. UPDATE=1 rewrites the files for review. */
 import { describe, expect, test } from "@jest/globals";
 import { checkCluster } from "../../src/ui/doctor/core/cluster-checks.ts";
-import { COMMAND_NAMES, COMMANDS } from "../../src/ui/cli/shell/command-table.ts";
+import { COMMAND_NAMES, COMMANDS } from "../../src/ui/cli/command-table.ts";
 import { formatVmDescription } from "../../src/ui/cli/display/description.ts";
 import { listEventColumns } from "../../src/ui/cli/display/event-table.ts";
 import { sortEvents, type KubeEvent, type DrPolicyView } from "../../src/cluster/core/objects/object-views.ts";
 import { listFaultColumns, listFaultViews, formatRemedies } from "../../src/ui/core/fault-table.ts";
 import { formatFindings } from "../../src/ui/doctor/core/findings.ts";
 import { checkGuest } from "../../src/ui/doctor/core/guest-checks.ts";
-import { describeFlag, formatCommandHelp, formatCliHelp } from "../../src/ui/cli/shell/help.ts";
+import { describeFlag, formatCommandHelp, formatCliHelp } from "../../src/ui/cli/help.ts";
 import { known } from "../../src/lib/known.ts";
 import { guestColumns, summarizeMaintenance } from "../../src/ui/core/node-maintenance.ts";
 import { listGuestsOn } from "../../src/ui/core/node-guests.ts";
@@ -331,7 +331,7 @@ test("maintenance", () => {
 
 test("the help of a flag describes no other command", () => {
   const labels = COMMAND_NAMES.flatMap((name) =>
-    COMMANDS[name].flags.flatMap((flag) => {
+    Object.keys(COMMANDS[name].flags).flatMap((flag) => {
       const help = describeFlag(name, flag);
       const others = COMMAND_NAMES.filter((other) => other !== name).join("|");
       return new RegExp(`\\b(${others})(:| uses| detects)`).test(help) ? [`${name} --${flag}`] : [];

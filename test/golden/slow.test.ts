@@ -7,7 +7,7 @@ import { parse } from "yaml";
 import { textWith } from "../fixtures/messages.ts";
 import { monitoring } from "../../src/api/monitoring.ts";
 import { run } from "../../src/ui/cli/run.ts";
-import { COMPLETE_COMMAND } from "../../src/ui/cli/shell/completion.ts";
+import { COMPLETE_COMMAND } from "../../src/ui/cli/commands/completion.ts";
 import type { Terminal } from "../../src/ui/cli/shell/terminal.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
 import { plainPalette } from "../../src/lib/colors.ts";

@@ -2,9 +2,10 @@
 import { globSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { parseResizeFlags } from "../../src/ui/cli/commands/run-resize.ts";
-import { parseCommandLine } from "../../src/ui/cli/shell/command-line.ts";
-import { type Command, COMMON_FLAGS, resolveCommandName } from "../../src/ui/cli/shell/command-table.ts";
+import { parseResizeFlags } from "../../src/ui/cli/commands/resize.ts";
+import { parseCommandLine } from "../../src/ui/cli/command-line.ts";
+import { type CommandSpec, COMMON_FLAGS } from "../../src/ui/cli/shell/command.ts";
+import { resolveCommandName } from "../../src/ui/cli/command-table.ts";
 
 export type CommandLineComparison = { readonly acceptedCount: number; readonly changed: readonly string[] };
 
@@ -12,13 +13,15 @@ type Parser = {
   readonly parseCommandLine: typeof parseCommandLine;
   readonly parseResizeFlags?: typeof parseResizeFlags;
 };
+/** Up to 0.4.0, a command lists only the names of its flags. */
+type Command = Omit<CommandSpec, "flags"> & { readonly flags: CommandSpec["flags"] | readonly string[] };
 type Plugin = Parser & { readonly COMMANDS: Readonly<Record<string, Command>> };
 
 const VALUES = ["0", "9", "10", "3600", "50ms", "1m30s", "2Gi", "a,b", "a=1Gi", "now", "2027-01-31T02:00Z"];
 const NOW_MS = Date.parse("2027-01-01T00:00Z");
 
 async function loadPlugin(tree: string): Promise<Plugin> {
-  const paths = globSync(join(tree, "src/**/cli/**/{command-line,command-table,run-resize}.ts"));
+  const paths = globSync(join(tree, "src/**/cli/**/{command-line,command-table,run-resize,resize}.ts"));
   const modules = await Promise.all(paths.map((path): Promise<unknown> => import(path)));
   return Object.assign({}, ...modules) as Plugin;
 }
@@ -26,7 +29,8 @@ async function loadPlugin(tree: string): Promise<Plugin> {
 function listLines([name, { flags, outputs, arguments: arity }]: readonly [string, Command]): readonly string[][] {
   const words = [name, ...new Array<string>(arity.min).fill("web")];
   const endings = ["", ...[...VALUES, ...(outputs ?? [])].map((value) => `=${value}`)];
-  return [...flags, ...COMMON_FLAGS.filter((flag) => flag !== "help")]
+  const names: readonly string[] = Array.isArray(flags) ? flags : Object.keys(flags);
+  return [...names, ...Object.keys(COMMON_FLAGS).filter((flag) => flag !== "help")]
     .flatMap((flag) => [`--no-${flag}`, ...endings.map((ending) => `--${flag}${ending}`)])
     .map((flag) => [...words, flag]);
 }

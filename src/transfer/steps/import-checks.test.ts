@@ -5,9 +5,9 @@ import { buildObject, buildWorkload } from "../../../test/fixtures/ui/doctor-fac
 import { KubeFailure } from "../../platform/kube/kube-failure.ts";
 import type { ResourceKind } from "../../platform/kube/kube-object.ts";
 import type { Json } from "../../lib/json-merge.ts";
-import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
+import { parseCommandLine } from "../../ui/cli/command-line.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
-import type { Session } from "../../ui/cli/shell/session.ts";
+import type { TransferSession } from "./transfer-session.ts";
 import { assertAcceptable } from "./import-checks.ts";
 import { parseImportSpec, planImport } from "./import-plan.ts";
 
@@ -56,7 +56,7 @@ async function runChecks({
       return refusal === undefined ? Promise.resolve(object) : Promise.reject(refusal);
     },
   };
-  const session = { invocation, cluster, call: {}, systemNamespace: "twinrun" } as unknown as Session;
+  const session = { invocation, cluster, call: {}, systemNamespace: "twinrun" } as unknown as TransferSession;
   try {
     const options = parseImportSpec(invocation, { namespace: "shop", machine: undefined, template });
     await assertAcceptable(session, options, planImport(options, [{ virtualBytes: 2 ** 30, identity: "a" }]));

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { type Json, readObject } from "../../lib/json-merge.ts";
-import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
+import { parseCommandLine } from "../../ui/cli/command-line.ts";
 import { encodeOvf } from "../core/ovf-writer.ts";
 import { parseOvf } from "../core/ovf.ts";
 import { parseImportSpec, planImport } from "./import-plan.ts";

@@ -3,7 +3,7 @@ import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import type { OvfMachine } from "../core/ovf.ts";
 import { type Json, readPath } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
+import { parseCommandLine } from "../../ui/cli/command-line.ts";
 import { decideCopy, type FoundVolume, parseImportSpec, planImport } from "./import-plan.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
 

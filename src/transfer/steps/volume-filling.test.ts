@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import type { ObjectRef } from "../../platform/kube/kube-object.ts";
-import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
+import { parseCommandLine } from "../../ui/cli/command-line.ts";
 import { planStandaloneVolume } from "./import-plan.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { assertFillable } from "./volume-filling.ts";

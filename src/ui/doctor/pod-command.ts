@@ -1,5 +1,6 @@
 /** Runs one of Twinrun's programs in a pod of the installation. */
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import { CliFailure } from "../../lib/cli-failure.ts";
 import { kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import type { DoctorContext } from "./doctor-context.ts";
 
@@ -25,4 +26,15 @@ export async function execInPod(
   });
   await stream.ended;
   return Buffer.concat(parts).toString("utf8");
+}
+
+export async function findPodOn(context: PodContext, component: string, node: string): Promise<PodView> {
+  const running = (await listComponentPods(context, component)).filter(({ status }) => status?.phase === "Running");
+  const pod = running.find(({ spec }) => spec?.nodeName === node);
+  if (pod === undefined) {
+    const nodes = running.flatMap(({ spec }) => spec?.nodeName ?? []).join(", ");
+    const others = nodes === "" ? `namespace ${context.systemNamespace} has none` : `there is one on ${nodes}`;
+    throw new CliFailure("Failed", `no ${component} pod runs on ${node}; ${others}`);
+  }
+  return pod;
 }

@@ -350,7 +350,7 @@ test("the table has every listener", () => {
     "replication/engine/disks/mirror-target.ts",
     "replication/engine/journal/source-listener.ts",
     "replication/quorum/pair/pair-control.ts",
-    "ui/cli/commands/run-vnc.ts",
+    "ui/cli/commands/vnc.ts",
   ];
   const known = [
     ...listeners.map(({ file }) => file),

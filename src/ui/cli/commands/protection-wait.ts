@@ -11,7 +11,7 @@ import {
 import { formatProgressStep } from "../../core/progress-step.ts";
 import type { WaitStep } from "../../core/requests.ts";
 import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import type { Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command.ts";
 import { formatRepeatedCommand } from "../shell/command-text.ts";
 import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
 import type { Session } from "../shell/session.ts";

@@ -4,9 +4,9 @@ import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { evaluateRecoveryStart, evaluateTestRun } from "../../core/new-recovery.ts";
 import { draftRecovery } from "./recovery-requests.ts";
-import { parseCommandLine } from "../shell/command-line.ts";
+import { parseCommandLine } from "../command-line.ts";
 import type { Session } from "../shell/session.ts";
-import { runRecovery } from "./run-recovery.ts";
+import { runRecovery } from "./recovery.ts";
 
 const draft = (line: string): unknown => {
   const invocation = parseCommandLine(["recovery", ...line.split(" ")]);

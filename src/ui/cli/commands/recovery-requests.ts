@@ -5,7 +5,7 @@
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { isValidAt, RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
-import type { Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command.ts";
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitForVm } from "../shell/follow.ts";
 import type { WaitStep } from "../../core/requests.ts";
@@ -19,9 +19,8 @@ import {
   evaluateTestRun,
   type RecoveryOperation,
 } from "../../core/new-recovery.ts";
-import { kinds, readNamespace, type Session } from "../shell/session.ts";
-import { parsePlacement } from "./protection-draft.ts";
-import { CLI_FIELD_MANAGER, readUsername } from "./run-changes.ts";
+import { kinds, readNamespace, type Session, CLI_FIELD_MANAGER, readUsername } from "../shell/session.ts";
+import { parsePlacement } from "./protect.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 
 type Draft = KubeObject & { readonly spec: Readonly<Record<string, unknown>> };

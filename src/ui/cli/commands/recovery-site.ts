@@ -4,7 +4,7 @@ import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { formatSize } from "../../../lib/size.ts";
-import { type Column, formatTable } from "../../../lib/table.ts";
+import type { Column } from "../../../lib/table.ts";
 import { KubeFailure } from "../../../platform/kube/kube-failure.ts";
 import type { NewProtectedVm } from "../../core/new-protection.ts";
 import { ANY_NODES, evaluateRecoveryStart } from "../../core/new-recovery.ts";
@@ -18,9 +18,9 @@ import {
 import { listVaultVms } from "../../doctor/vault-vms.ts";
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitUntil } from "../shell/follow.ts";
-import { readScope, readVms, type Session } from "../shell/session.ts";
-import { parsePlacement } from "./protection-draft.ts";
-import { CLI_FIELD_MANAGER, readUsername } from "./run-changes.ts";
+import { readScope, readVms, type Session, CLI_FIELD_MANAGER, readUsername } from "../shell/session.ts";
+import { parsePlacement } from "./protect.ts";
+import { printTable } from "../shell/output.ts";
 
 const COLUMNS: readonly Column<SiteRecoveryRow>[] = [
   { header: "ORDER", cell: ({ vm }) => String(vm.start.order) },
@@ -49,13 +49,13 @@ export async function readSiteRecovery(session: Session): Promise<readonly SiteR
   return planSiteRecovery(vms, await readVms(session, namespace), { reason: texts.get("reason") ?? "", placement });
 }
 
-export function printSiteRecovery({ terminal, invocation }: Session, rows: readonly SiteRecoveryRow[]): void {
+export function printSiteRecovery(session: Session, rows: readonly SiteRecoveryRow[]): void {
   if (rows.length === 0) {
-    terminal.log("No VM of the vault matches. A namespace shows only the VMs that it may recover; -A shows all.");
-  } else {
-    terminal.print(
-      formatTable(COLUMNS, rows, { palette: terminal.paint, noHeaders: invocation.switches.has("no-headers") }),
+    session.terminal.log(
+      "No VM of the vault matches. A namespace shows only the VMs that it may recover; -A shows all.",
     );
+  } else {
+    printTable(session, COLUMNS, rows);
   }
 }
 

@@ -7,13 +7,13 @@ import { offerFailover } from "../../core/confirmations.ts";
 import { offerPower, type PowerAction } from "../../core/power-changes.ts";
 import { decideVerification, encodeVerify, hasDiffered } from "../../core/verify-request.ts";
 import type { Finding } from "../../doctor/core/findings.ts";
-import { TOKEN_LENGTH } from "../../doctor/core/smoke-test-guest.ts";
-import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
-import type { GuestConsoleTarget } from "../shell/guest-connection.ts";
-import { kinds, readVm, type Session } from "../shell/session.ts";
+import { TOKEN_LENGTH, type GuestTokens, parseTokens, TOKEN_QUERY } from "../../doctor/core/smoke-test-guest.ts";
+import { type VmWaitOptions, waitForVm, waitUntil, unlessDeleted } from "../shell/follow.ts";
+import { type GuestConsoleTarget, connectGuest, CONSOLE_CONNECT_TIMEOUTS_MS } from "../shell/guest-connection.ts";
+import { kinds, readVm, type Session, CLI_FIELD_MANAGER } from "../shell/session.ts";
 import { decideReady } from "./protection-wait.ts";
-import { CLI_FIELD_MANAGER, submitRequest } from "./run-changes.ts";
-import { assertToken, openSerial, writeToken } from "./smoke-test-console.ts";
+import { submitRequest } from "./submit-change.ts";
+import type { WebSocket } from "ws";
 
 export type VmName = Pick<VmWaitOptions, "namespace" | "name">;
 
@@ -119,9 +119,62 @@ async function changePower(session: Session, vm: VmName, action: PowerAction): P
   }
   const options = { ...session.call, fieldManager: CLI_FIELD_MANAGER };
   await session.cluster.patch({ kind: kinds.protectedVm, ...vm }, offer.patch, options);
-  const decide: VmWaitOptions["decide"] = (current) =>
-    current === undefined
-      ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" }
-      : offer.evaluate(current);
+  const decide = unlessDeleted(offer.evaluate);
   return passed(await waitForVm(session, { ...vm, timeoutHint: TIMEOUT_HINT, decide }));
+}
+
+const OUTPUT_LENGTH_MAX = 256;
+
+const openSerial = (session: Session, target: GuestConsoleTarget): Promise<WebSocket> =>
+  connectGuest(session, target, { timeoutMs: CONSOLE_CONNECT_TIMEOUTS_MS.first, signal: session.signal });
+
+/** Resolves when the guest has the token in memory and on disk. Closes the socket. */
+async function writeToken(session: Session, socket: WebSocket, token: string): Promise<void> {
+  try {
+    // The firmware may discard input, so the token is sent only once the guest answers.
+    await queryUntil(session, socket, () => true);
+    socket.send(Buffer.from(token));
+    await queryUntil(session, socket, ({ memory, disk }) => memory === token && disk === token);
+  } finally {
+    socket.terminate();
+  }
+}
+
+/** Throws unless the guest still has the token in memory and on disk. Closes the socket. */
+async function assertToken(session: Session, socket: WebSocket, token: string): Promise<void> {
+  try {
+    await queryUntil(session, socket, (found) => {
+      if (found.memory !== token || found.disk !== token) {
+        throw new CliFailure(
+          "Failed",
+          `the VM lost data in the failover: expected ${token}, found ${JSON.stringify(found)}`,
+        );
+      }
+      return true;
+    });
+  } finally {
+    socket.terminate();
+  }
+}
+
+async function queryUntil(session: Session, socket: WebSocket, isDone: (found: GuestTokens) => boolean): Promise<void> {
+  let output = "";
+  socket.on("message", (data, isBinary) => {
+    output = isBinary ? (output + (data as Buffer).toString("latin1")).slice(-OUTPUT_LENGTH_MAX) : output;
+  });
+  socket.resume();
+  await waitUntil(session, {
+    timeoutHint: "the guest does not run, or cannot write to its disk",
+    poll: () => {
+      const found = parseTokens(output);
+      if (found !== undefined && isDone(found)) {
+        return Promise.resolve({ tag: "done", message: "" });
+      }
+      if (socket.readyState !== socket.OPEN) {
+        return Promise.resolve({ tag: "refused", message: "the connection to the serial console was closed" });
+      }
+      socket.send(Buffer.from(TOKEN_QUERY));
+      return Promise.resolve({ tag: "waiting", message: "waiting for the guest's reply on the serial console" });
+    },
+  });
 }

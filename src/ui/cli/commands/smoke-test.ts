@@ -13,21 +13,27 @@ import { encodeSmokeTestVm, type SmokeTestSettings } from "../../doctor/core/smo
 import { listEvents } from "../../doctor/guest-events.ts";
 import { readLauncherLogs } from "../../doctor/launcher-logs.ts";
 import { readGuestFacts } from "../../doctor/read-facts.ts";
-import type { Invocation } from "../shell/command-line.ts";
+import { type Invocation, isFlagGiven } from "../shell/command.ts";
 import { waitUntil } from "../shell/follow.ts";
-import { tryLookup, findObject, kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
-import { parsePlacement } from "./protection-draft.ts";
-import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import {
+  tryLookup,
+  findObject,
+  kinds,
+  readNamespace,
+  readVm,
+  type Session,
+  CLI_FIELD_MANAGER,
+} from "../shell/session.ts";
+import { parsePlacement } from "./protect.ts";
 import { listSmokeTestSteps, type VmName } from "./smoke-test-steps.ts";
 
 type SmokeTestFlags = Pick<SmokeTestSettings, "placement" | "network">;
 
 /** Undefined without --smoke-test. Throws UsageWrong. */
-export function parseSmokeTestFlags({ switches, texts, numbers }: Invocation): SmokeTestFlags | undefined {
+export function parseSmokeTestFlags(invocation: Invocation): SmokeTestFlags | undefined {
+  const { switches, texts } = invocation;
   if (!switches.has("smoke-test")) {
-    const flag = (["nodes", "selector", "network", "timeout"] as const).find(
-      (each) => texts.has(each) || numbers.has(each),
-    );
+    const flag = (["nodes", "selector", "network", "timeout"] as const).find((each) => isFlagGiven(invocation, each));
     if (flag !== undefined) {
       throw usageError(`--${flag} applies only to the smoke test: add --smoke-test`);
     }

@@ -1,10 +1,10 @@
 /** The offer to move a VM back after its live protection, which leaves the standby in the VirtualMachine's own VMI. */
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { findSwitchBackNode, formatVirtctlWarning } from "../../core/live-progress.ts";
-import type { Invocation } from "../shell/command-line.ts";
+import type { Invocation } from "../shell/command.ts";
 import { formatRelatedCommand } from "../shell/command-text.ts";
 import { readVm, type Session } from "../shell/session.ts";
-import { sendRequest } from "./run-changes.ts";
+import { sendRequest } from "./submit-change.ts";
 
 export function formatSwitchBackHint(vm: ProtectedVmView, node: string, invocation: Invocation): readonly string[] {
   const { name, namespace = "default" } = vm.metadata;

@@ -1,11 +1,8 @@
 /** Formats suggested command lines, quoted for a shell. */
-import type { Invocation } from "./command-line.ts";
-import { type FlagName, isDurationFlag } from "./command-table.ts";
-
-type FlagValues = Readonly<Partial<Record<FlagName, string | true>>>;
+import { type Invocation, COMMON_FLAGS, DURATION_VALUE } from "./command.ts";
 
 /** Flags that select the cluster. */
-const CLUSTER_FLAGS: readonly FlagName[] = ["kubeconfig", "context", "system-namespace"];
+const CLUSTER_FLAGS: readonly string[] = ["kubeconfig", "context", "system-namespace"];
 
 const quote = (word: string): string => (/^[-\w.,:=@/]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
@@ -13,12 +10,15 @@ const formatWords = (words: readonly string[]): string => ["kubectl", "twinrun",
 
 /** The command that the user gave, with `changes` in addition or in place of its own flags. */
 export function formatRepeatedCommand(
-  { command, names, texts, numbers, switches, negated }: Invocation,
-  changes: FlagValues,
+  { command, spec, names, texts, numbers, switches, negated }: Invocation,
+  changes: Readonly<Record<string, string | true>>,
 ): string {
   const flags = new Map<string, string | true>([
     ...texts,
-    ...[...numbers].map(([name, value]) => [name, `${value}${isDurationFlag(name) ? "ms" : ""}`] as const),
+    ...[...numbers].map(
+      ([name, value]) =>
+        [name, `${value}${{ ...COMMON_FLAGS, ...spec.flags }[name]?.value === DURATION_VALUE ? "ms" : ""}`] as const,
+    ),
     ...[...switches].map((name) => [name, true] as const),
     ...[...negated].filter((name) => !(name in changes)).map((name) => [`no-${name}`, true] as const),
     ...Object.entries(changes),

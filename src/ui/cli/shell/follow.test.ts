@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { parseCommandLine } from "./command-line.ts";
+import { parseCommandLine } from "../command-line.ts";
 import { shouldWait, readWaitTimeoutMs } from "./follow.ts";
 
 /** Scripts rely on these defaults, so they must not change between releases. */

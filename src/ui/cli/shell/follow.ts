@@ -1,21 +1,20 @@
 /** Watch and wait helpers for API objects. */
 import type { ListScope } from "../../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
-import type { KubeObject, ResourceKind } from "../../../platform/kube/kube-object.ts";
+import { type KubeObject, type ResourceKind, keyOf } from "../../../platform/kube/kube-object.ts";
 import { type Change, Reflector } from "../../../platform/kube/reflector.ts";
 import { sleep as rest } from "../../../platform/telemetry/sleep.ts";
 import { present } from "../../../lib/assert.ts";
-import { COMMANDS } from "./command-table.ts";
-import { kinds, type Session } from "./session.ts";
+import { kinds, type Session, listObjects } from "./session.ts";
 import type { WaitStep } from "../../core/requests.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
-import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
-import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
+import { readOperatorOutage, OPERATOR_CHECK_MS } from "../../../cluster/informers/operator-health.ts";
+import { maskVm, type OperatorOutage } from "../../../cluster/core/objects/operator-outage.ts";
 import { findStopAllowanceMs } from "../../core/power-changes.ts";
 
-export type FollowOptions<T extends KubeObject> = {
+type FollowOptions<T extends KubeObject> = {
   readonly kind: ResourceKind;
   readonly scope: ListScope;
   /** Called once, with all objects that exist. */
@@ -51,11 +50,16 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Applies --wait and --no-wait, or else the command's default. */
-export const shouldWait = ({ invocation: { command, switches, negated } }: Pick<Session, "invocation">): boolean =>
-  switches.has("wait") || (COMMANDS[command].waits?.isDefault === true && !negated.has("wait"));
+export const shouldWait = ({ invocation: { spec, switches, negated } }: Pick<Session, "invocation">): boolean =>
+  switches.has("wait") || (spec.waits?.isDefault === true && !negated.has("wait"));
 
-export const readWaitTimeoutMs = ({ invocation: { command, numbers } }: Pick<Session, "invocation">): number =>
-  numbers.get("timeout") ?? present(COMMANDS[command].waits, `how long ${command} waits`).timeoutMs;
+export const readWaitTimeoutMs = ({ invocation: { command, spec, numbers } }: Pick<Session, "invocation">): number =>
+  numbers.get("timeout") ?? present(spec.waits, `how long ${command} waits`).timeoutMs;
+
+export const unlessDeleted =
+  (evaluate: (vm: ProtectedVmView) => WaitStep) =>
+  (vm: ProtectedVmView | undefined): WaitStep =>
+    vm === undefined ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" } : evaluate(vm);
 
 export type VmWaitOptions = {
   readonly namespace: string;
@@ -169,4 +173,61 @@ function sleep(durationMs: number): Promise<void> {
   return new Promise((resolve) => {
     setTimeout(resolve, durationMs).unref();
   });
+}
+
+type FollowedVms = Pick<FollowOptions<ProtectedVmView>, "scope" | "onFirst"> & {
+  readonly onChange: (change: { readonly key: string; readonly after: ProtectedVmView | undefined }) => void;
+};
+
+/** Also follows the operator's health, until ^C: when the operator dies, no object changes, but every status does. */
+export async function followVerifiedVms(session: Session, { scope, onFirst, onChange }: FollowedVms): Promise<void> {
+  const kind = kinds.protectedVm;
+  const vms = new Map<string, ProtectedVmView>();
+  let outage: OperatorOutage | undefined;
+  const checkOperator = async (known: readonly ProtectedVmView[]): Promise<void> => {
+    const before = outage;
+    outage = await readOperatorOutage(session, known);
+    if (outage?.message === before?.message) {
+      return;
+    }
+    if (outage !== undefined) {
+      session.terminal.log(`Warning: ${outage.message}`);
+    }
+    for (const [key, vm] of vms) {
+      onChange({ key, after: maskVm(vm, outage) });
+    }
+  };
+  await checkOperator(await listObjects<ProtectedVmView>(session, kind, scope));
+  const ended = new AbortController();
+  const following = followObjects<ProtectedVmView>(session, {
+    kind,
+    scope,
+    onFirst: (first) => {
+      first.forEach((vm) => vms.set(keyOf(vm.metadata), vm));
+      onFirst(first.map((vm) => maskVm(vm, outage)));
+    },
+    onChange: ({ key, after }) => {
+      if (after === undefined) {
+        vms.delete(key);
+      } else {
+        vms.set(key, after);
+      }
+      onChange({ key, after: after && maskVm(after, outage) });
+    },
+  }).finally(() => {
+    ended.abort();
+  });
+  await Promise.all([following, repeatUntil(ended.signal, () => checkOperator([...vms.values()]))]);
+}
+
+async function repeatUntil(signal: AbortSignal, check: () => Promise<void>): Promise<void> {
+  await rest(OPERATOR_CHECK_MS, signal);
+  while (!signal.aborted) {
+    await check().catch((error: unknown) => {
+      if (!hasKubeCode(error, "Aborted")) {
+        throw error;
+      }
+    });
+    await rest(OPERATOR_CHECK_MS, signal);
+  }
 }

@@ -4,24 +4,33 @@ import { tryLookup, findObject, kinds, listObjects } from "../../../platform/kub
 import type { CallOptions, Cluster } from "../../../platform/kube/cluster.ts";
 import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { tryReadPair, readVm } from "../../../cluster/informers/guest-reading.ts";
-import type { Invocation } from "./command-line.ts";
+import type { Invocation, ParsedCommandLine, CommandSpec } from "./command.ts";
 import type { Terminal } from "./terminal.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
 
 export { tryLookup, tryReadPair, findObject, kinds, listObjects, readVm };
 
-export type Session = {
-  readonly invocation: Invocation;
+type SessionContext = {
   readonly cluster: Cluster;
   readonly terminal: Terminal;
+  readonly environment: NodeJS.ProcessEnv;
   readonly ownVersion: string;
   readonly systemNamespace: string;
   /** Aborted by ^C. */
   readonly signal: AbortSignal;
   /** Options for every request: the signal, and how long it may take. */
   readonly call: CallOptions;
+};
+
+/** `Own` is the table of the flags that only this command takes. */
+export type Session<Own = never> = SessionContext & { readonly invocation: Invocation<Own> };
+
+export type Command = CommandSpec & {
+  /** Returns the exit status. */
+  readonly run: (session: SessionContext & { readonly invocation: ParsedCommandLine }) => Promise<number>;
 };
 
 /** The namespace of -n, else that of the context, else `default`. */
@@ -68,4 +77,29 @@ export async function readVerifiedVms(
 export function sortObjects<T extends KubeObject>(objects: readonly T[]): readonly T[] {
   const key = ({ metadata }: T): string => `${metadata.namespace ?? ""}\n${metadata.name}`;
   return objects.toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
+}
+
+/** The ProtectedVM of the first argument. */
+export async function readNamedVm(session: Session): Promise<ProtectedVmView> {
+  return readVm(session, await readNamespace(session), session.invocation.names[0] ?? "");
+}
+
+export const CLI_FIELD_MANAGER = "kubectl-twinrun";
+
+export async function patchVm({ cluster, call }: Session, { metadata }: ProtectedVmView, patch: Json): Promise<void> {
+  const ref = { kind: kinds.protectedVm, namespace: metadata.namespace ?? "default", name: metadata.name };
+  await cluster.patch(ref, patch, { ...call, fieldManager: CLI_FIELD_MANAGER });
+}
+
+type SelfReview = KubeObject & { readonly status?: { readonly userInfo?: { readonly username?: string } } };
+
+/** The name of the user, as the API server knows it. */
+export async function readUsername({ cluster, call }: Session): Promise<string> {
+  const review: SelfReview = {
+    apiVersion: "authentication.k8s.io/v1",
+    kind: "SelfSubjectReview",
+    metadata: { name: "self" },
+  };
+  const { status } = await cluster.create(review, call);
+  return status?.userInfo?.username ?? "unknown user";
 }
