@@ -210,7 +210,8 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
   test("can be repeated, and retains the installed values", async () => {
     const before = { state: await readState(), values: readHelm("get", "values", "twinrun") as Json };
     await send("POST", "/api/v1/namespaces/twinrun/serviceaccounts", { metadata: { name: "default" } });
-    const again = await install(LINKS);
+    const again = await install([...LINKS, "--timeout", "5m"]);
+    expect(again.errors).toContain("FitNodes");
     expect(again.errors).toContain("is already installed with these values");
     expect({ state: await readState(), values: parse(again.out) as Json }).toEqual(before);
     expect(readHelm("history", "twinrun")).toHaveLength(1);

@@ -42,13 +42,17 @@ export const DOCTOR_COMMAND: Command = {
       summary: "failures only, for a script",
     },
   ],
-  run: (session) => runDoctor(session),
+  run: (session) => runDoctor(session, { smokeTest: parseSmokeTestFlags(session.invocation) }),
 };
 
-/** A failure of `pendingCheck` is printed, but does not change the exit status. */
-export async function runDoctor(session: Session, pendingCheck?: string): Promise<number> {
+type DoctorOptions = {
+  readonly smokeTest?: ReturnType<typeof parseSmokeTestFlags>;
+  /** A failure of this check is printed, but does not change the exit status. */
+  readonly pendingCheck?: string | undefined;
+};
+
+export async function runDoctor(session: Session, { smokeTest, pendingCheck }: DoctorOptions): Promise<number> {
   const { terminal, invocation } = session;
-  const smokeTest = parseSmokeTestFlags(invocation);
   // An unreachable cluster is an error, not a finding.
   await session.cluster.readServerVersion(session.call).catch((error: unknown) => {
     if (!hasKubeCode(error, "Forbidden")) {

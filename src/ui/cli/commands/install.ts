@@ -118,7 +118,7 @@ async function runInstall(session: Session<typeof FLAGS>): Promise<number> {
   const awaitsWitness = ![undefined, readWitnessServer(facts.release?.values)].includes(readWitnessServer(plan.values));
   const status = await runDoctor(
     { ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } },
-    awaitsWitness ? "QuorumStore" : undefined,
+    { pendingCheck: awaitsWitness ? "QuorumStore" : undefined },
   );
   if (awaitsWitness) {
     terminal.log("The witness must join next: kubectl twinrun invite witness NAME. Then run kubectl twinrun doctor.");
