@@ -1,11 +1,13 @@
 /**
- * The operations on a ProtectedVM, in their order. Each has a folder, whose main file begins with its states.
+ * The operations on a ProtectedVM, in their order. cluster/core/operation.ts has what they read and return.
+ * Each has a folder. Its main file begins with its states, and docs/development/architecture.md names that file.
  *
- * A new operation goes into EXCLUSIVE if the replicas must be left alone meanwhile, and otherwise into PROTECTION. If it needs the VM
- * stopped, it returns `stopFor` above `planPower`. If it costs the VM its standby, it makes a request for `planTurn`. If it lasts for
- * many passes and takes over the disks, it also goes into `findExclusiveOperation`, which keeps two such from beginning.
+ * A new operation goes into EXCLUSIVE if the replicas must be left alone meanwhile, into AMENDMENTS if it has to respond in every
+ * state of the VM, and otherwise into PROTECTION. If it needs the VM stopped, it returns `stopFor` above `planPower`. If it costs the
+ * VM its standby, it makes a request for `planTurn`. If it lasts for many passes and takes over the disks, it also goes into
+ * `findExclusiveOperation`, which keeps two such from beginning.
  */
-import type { VmPass, TableRow, PairPass, Hold, OperationPlanner } from "./operation.ts";
+import type { VmPass, TableRow, PairPass, Hold, OperationPlanner } from "../../cluster/core/operation.ts";
 import { planRestore, noteIdentity } from "./restore/restore.ts";
 import { planReportWait } from "./restore/outdated-objects.ts";
 import { planLiveProtection, planCreation } from "./creation/creation.ts";
@@ -38,9 +40,9 @@ import { planVmUpkeep, planFieldRelease } from "./power/adopted-vm.ts";
 import { planFaultClearing } from "./status/fault-report.ts";
 import { planDeletedVmInstance } from "./deletion/joint-deletion.ts";
 import { planAbandonExpiry } from "../../cluster/core/guest/superseded-guard.ts";
-import { addRetiredVolumes } from "./retirement/volume-release.ts";
-import { addStaleClaims } from "./status/stale-claims.ts";
-import { addSnapshotPlan } from "../../recovery/core/plan/plan-snapshots.ts";
+import { planVolumeRelease } from "./retirement/volume-release.ts";
+import { reportStaleClaims } from "./status/stale-claims.ts";
+import { planSnapshots } from "../../recovery/core/plan/plan-snapshots.ts";
 
 type ExclusiveRow = {
   readonly plan: OperationPlanner<VmPass>;
@@ -95,5 +97,5 @@ export const PROTECTION: readonly TableRow<PairPass>[] = [
 export const FIRST: readonly OperationPlanner<VmPass>[] = [planFaultClearing];
 export const LAST: readonly OperationPlanner<VmPass>[] = [planDeletedVmInstance, planAbandonExpiry, planFieldRelease];
 
-/** These store their state in the status, so they amend the finished plan. A release of volumes postpones all actions above. */
-export const AMENDMENTS = [addRetiredVolumes, addStaleClaims, addSnapshotPlan];
+/** These store their state in the status, and end every pass. A release of volumes postpones all actions above. */
+export const AMENDMENTS: readonly OperationPlanner<VmPass>[] = [planVolumeRelease, reportStaleClaims, planSnapshots];

@@ -28,7 +28,7 @@ import {
   type TableRow,
   type PairPass,
   type Outcome,
-} from "./operation.ts";
+} from "../../cluster/core/operation.ts";
 import { planStatus, planStatusEvents } from "./status/protected-vm-status.ts";
 import { applyReferenceGrace } from "./creation/creation.ts";
 import { restoreAppliedHardware } from "../../cluster/core/guest/resized-spec.ts";
@@ -98,25 +98,27 @@ const protect: VmPass["protect"] = (context, view, given = {}) => {
   return { actions: others.length === 0 ? whenIdle : others, events, findings };
 };
 
-function buildPlan({ observed, actions, events, recheckAfterMs }: VmPass, findings: Findings): Plan {
-  const { view } = findings;
+function buildPlan(pass: VmPass, findings: Findings): Plan {
+  const [{ observed }, { view }] = [pass, findings];
   const recovery = reportRecovery(observed, view);
-  const status = planStatus(observed, findings, recovery);
-  const plan = AMENDMENTS.reduce<Plan>((before, amend) => amend(before, observed, view), {
-    actions: limitActions(actions),
+  const recheckAfterMs = [
+    findings.settlesInMs ?? decideRecheck(findings),
+    decideResizeRecheck(findings),
+    hasShutdownRequest(observed.protectedVm) ? RECHECK_MS : undefined,
+    recovery?.settlesInMs,
+    findReportExpiry(view, observed.nowMs),
+    findReturnRecheck(observed, view),
+  ].reduce(minDelay);
+  const actions = limitActions(pass.actions);
+  const amended = runOperations(AMENDMENTS, { ...pass, view, actions, findings, recheckAfterMs });
+  const status = planStatus(observed, amended.findings, recovery);
+  return {
+    actions: amended.actions,
     status,
-    events,
+    events: amended.events,
     changes: planStatusEvents(observed, status),
-    recheckAfterMs: [
-      findings.settlesInMs ?? decideRecheck(findings),
-      decideResizeRecheck(findings),
-      hasShutdownRequest(observed.protectedVm) ? RECHECK_MS : undefined,
-      recovery?.settlesInMs,
-      findReportExpiry(view, observed.nowMs),
-      findReturnRecheck(observed, view),
-    ].reduce(minDelay),
-  });
-  return { ...plan, recheckAfterMs: minDelay(plan.recheckAfterMs, recheckAfterMs) };
+    recheckAfterMs: minDelay(amended.recheckAfterMs, pass.recheckAfterMs),
+  };
 }
 
 const minDelay = (left: number | undefined, right: number | undefined): number | undefined =>

@@ -34,7 +34,7 @@ import { decidePlacement, type PlacementInput } from "../../../cluster/core/pair
 import { encodePlacementInput } from "../../../cluster/core/pair/placement-input.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
-import type { VmFacts, Outcome, Findings } from "../operation.ts";
+import type { VmFacts, Outcome, Findings } from "../../../cluster/core/operation.ts";
 import { viewMigration, hasArrived } from "../../../live-protection/core/plan/migration-view.ts";
 import { findSource, findAnySource } from "../../../cluster/core/guest/guest-source.ts";
 import { pinRunningMachine } from "../../../cluster/core/guest/machine-pinning.ts";

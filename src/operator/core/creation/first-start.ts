@@ -31,7 +31,7 @@ import { planUnusedCleanup } from "../../../cluster/core/sides/object-cleanup.ts
 import { planUnstartedTeardown } from "../../../cluster/core/sides/rebound-volume.ts";
 import { readRunStrategy, restartsAutomatically } from "../../../cluster/core/guest/run-strategy.ts";
 import { readObject } from "../../../lib/json-merge.ts";
-import type { Outcome, PairFacts, VmFacts } from "../operation.ts";
+import type { Outcome, PairFacts, VmFacts } from "../../../cluster/core/operation.ts";
 import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 
 /** An error may be transient, such as a quota that still counts the previous pod. */

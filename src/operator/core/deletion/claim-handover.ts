@@ -44,7 +44,7 @@ import { findLostVolume } from "../../../cluster/core/sides/owner-volumes.ts";
 import { mayLoseStandby } from "../../../cluster/core/sides/side-instance.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
 import { continuesPeer } from "../retirement/volume-disposal.ts";
-import type { VolumeMove, PairFacts, Outcome } from "../operation.ts";
+import type { VolumeMove, PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { listOwnedVolumes } from "../../../cluster/core/sides/volumes.ts";
 

@@ -13,7 +13,7 @@ import { hasSecondCopy } from "../../../cluster/core/guest/replica-conflict.ts";
 import { isDiscarded } from "./deletion-guard.ts";
 import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
 import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
-import type { VmFacts, Outcome } from "../operation.ts";
+import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 const JOINT_DELETION_MS = 5_000;
 

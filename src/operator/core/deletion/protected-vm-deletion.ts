@@ -83,7 +83,7 @@ import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 import { addStoppedHandover, findHandoverWait } from "./claim-handover.ts";
 import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
 import { hasUserClaims } from "../../../cluster/core/pair/claim-holder.ts";
-import type { VmFacts, Outcome } from "../operation.ts";
+import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { encodeId, ID_ANNOTATION } from "../../../cluster/core/objects/vm-identity.ts";
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";

@@ -7,10 +7,10 @@
  * Maintenance, failing hardware, an edited placement or class, and the preferred node request a move. Each costs the VM its
  * protection until a resync ends, so VMs take turns (planned-work.ts). A lost replica is replaced at once (side-replacement.ts).
  *
- * Only the turn is stored. A move that another operation holds back therefore just ends: its successor becomes garbage, and it begins
- * again later if it is still requested. A deletion ends it for good, and takes the replicas as the GuestPair names them.
+ * A move's progress is not stored, only its turn. One that another operation holds back therefore just ends: its successor becomes
+ * garbage, and it begins again if it is still requested. A deletion ends it for good, and takes the replicas that the GuestPair names.
  */
-import type { PairFacts, Outcome } from "../operation.ts";
+import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { findGenerationConflict, findOutdatedRecord } from "../../../cluster/core/guest/replica-conflict.ts";
 import { findUnusableOwner } from "../power/cold-start-plan.ts";
 import { isCheckingVolumes } from "../power/volume-check.ts";

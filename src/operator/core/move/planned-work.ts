@@ -1,6 +1,6 @@
 /**
- * Queue of planned disruptions: leaving a node that is in maintenance or degraded, renewing launchers and hooks, and
- * returning to the preferred node.
+ * Queue of planned disruptions, which moves and renewal share: leaving a node that is in maintenance or degraded, moving to other
+ * volumes, renewing launchers and hooks, and returning to the preferred node.
  *
  * Each leaves the guest unprotected until a resync completes, so guests take turns. A guest records when it was queued
  * (turnAt in its pair's notes), and the longest waiter proceeds. Its turn lasts until it is redundant again or cannot
@@ -9,13 +9,13 @@
  *
  *   idle --has an unblocked request--> queued --its turn--> moved --redundant again--> idle
  */
-import type { ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type ClusterNode, REVISION_LABEL, VERSION_LABEL } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findUnmetFailoverCondition } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { findMaintenance, maintenanceIdOf } from "../../../cluster/core/objects/maintenance.ts";
 import type { PairSummary } from "../../../cluster/core/objects/pair-summary.ts";
 import { findEvacuationReason, shouldAvoidStandby } from "./degraded-nodes.ts";
 import type { Misplacement } from "./misplacement.ts";
-import { LOSS_GRACE_MS, readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
+import { LOSS_GRACE_MS, readNodeState, isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
 import {
   findSwitchoverBlocker,
   isUnavailableFor,
@@ -29,11 +29,14 @@ import {
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { findPause, findRetryDelay } from "../../../cluster/core/pair/failed-switchovers.ts";
-import type { WorkRequest } from "../operation.ts";
+import type { WorkRequest } from "../../../cluster/core/operation.ts";
+import { hasPodNetwork } from "../../../api/network-blockers.ts";
 
 /** Time for a write to become visible to other pairs. */
 const SETTLE_MS = 2_000;
 const TURN_TIMEOUT_MS = 600_000;
+/** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
+const EARLIER_RELEASE = "0.1.0";
 
 type WorkPlan = {
   readonly request?: WorkRequest | undefined;
@@ -230,4 +233,30 @@ function findSettled({ sides, primary, hasShutDown, isNew }: PairView, hasMoves:
   }
   const isElsewhere = hasShutDown || isNew || (primary !== undefined && primary !== side);
   return isElsewhere ? maintenanceIdOf(side.node, maintenance) : undefined;
+}
+
+/** True while agents of two revisions run. The agent of a node that is down is not replaced, and does not count. */
+export function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
+  const ready = nodes.filter(isNodeReady);
+  const names = new Set(ready.map(({ metadata }) => metadata.name));
+  const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
+  const list = (label: string): ReadonlySet<unknown> =>
+    new Set(running.map(({ metadata }) => metadata.labels?.[label]));
+  return list(REVISION_LABEL).size > 1 || list(VERSION_LABEL).has(EARLIER_RELEASE);
+}
+
+/** Explains why an upgrade leaves a switchover to the user: it would break connections of the VM or of its group. */
+export function findPodNetworkBlocker(observed: Observed, view: PairView): string | undefined {
+  const { name, namespace = "" } = observed.protectedVm.metadata;
+  const sides = [view, ...listGroupMembers(observed)].flatMap(({ pair }) => pair?.spec?.sides ?? []);
+  return sides.some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec))
+    ? `a switchover breaks connections on the pod network, so start it yourself: kubectl twinrun switchover ${name} -n ${namespace}`
+    : undefined;
+}
+
+export function listGroupMembers(observed: Observed): Observed["neighbours"] {
+  const { group } = observed.protectedVm.spec.failover;
+  return group === undefined
+    ? []
+    : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
 }

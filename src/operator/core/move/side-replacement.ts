@@ -5,7 +5,7 @@ import { isDegradedSide, listDegradedNodes } from "./degraded-nodes.ts";
 import { listGroupReplacementNodes, viewGroup } from "../../../cluster/core/pair/guest-group.ts";
 import type { Misplacement } from "./misplacement.ts";
 import { LOSS_GRACE_MS } from "../../../cluster/core/objects/node-eligibility.ts";
-import type { WorkRequest, Findings } from "../operation.ts";
+import type { WorkRequest, Findings } from "../../../cluster/core/operation.ts";
 import { findPendingReturn } from "./preferred-node.ts";
 import { findReplaceable, ownPort, type Replacement, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import {

@@ -10,7 +10,6 @@
  * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
  */
 import { distinctSideName, sideName } from "../../../api/guest-names.ts";
-import { hasPodNetwork } from "../../../api/network-blockers.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import {
@@ -21,14 +20,7 @@ import {
   peerOf,
 } from "../../../cluster/core/guest/pair-view.ts";
 import { type Action, type Observed, planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
-import {
-  isFinal,
-  isTerminating,
-  REVISION_LABEL,
-  VERSION_LABEL,
-  type Vmi,
-} from "../../../cluster/core/objects/cluster-objects.ts";
-import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
+import { isFinal, isTerminating, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { listSpecDifferences } from "../../../cluster/core/pair/spec-difference.ts";
 import { planVolumeDeletion } from "../retirement/retired-list.ts";
@@ -40,13 +32,12 @@ import {
   type StoredVolume,
 } from "../../../cluster/core/sides/stored-volumes.ts";
 import { mayDestroy, readDisposalEvidence } from "../retirement/volume-disposal.ts";
-import type { VolumeMove } from "../operation.ts";
+import type { VolumeMove } from "../../../cluster/core/operation.ts";
+import { areAgentsUpgrading, findPodNetworkBlocker } from "./planned-work.ts";
 
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
 const START_TIMEOUT_MS = 120_000;
 const RETRY_MS = 600_000;
-/** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
-const EARLIER_RELEASE = "0.1.0";
 
 type Replicas = { readonly old: PairSide; readonly successor: PairSide; readonly reason: string };
 
@@ -163,22 +154,6 @@ function findMoveBlocker(observed: Observed, view: PairView, { old, successor }:
   return isUpgrade && view.primary === old ? findPodNetworkBlocker(observed, view) : undefined;
 }
 
-/** Explains why an upgrade leaves a switchover to the user: it would break connections of the VM or of its group. */
-export function findPodNetworkBlocker(observed: Observed, view: PairView): string | undefined {
-  const { name, namespace = "" } = observed.protectedVm.metadata;
-  const sides = [view, ...listGroupMembers(observed)].flatMap(({ pair }) => pair?.spec?.sides ?? []);
-  return sides.some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec))
-    ? `a switchover breaks connections on the pod network, so start it yourself: kubectl twinrun switchover ${name} -n ${namespace}`
-    : undefined;
-}
-
-export function listGroupMembers(observed: Observed): Observed["neighbours"] {
-  const { group } = observed.protectedVm.spec.failover;
-  return group === undefined
-    ? []
-    : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
-}
-
 function planProtected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
   const { old, successor, reason } = replicas;
   const ineligible = view.sides.find(({ state }) => state.blocker !== undefined);
@@ -193,16 +168,6 @@ function planProtected(context: GuestContext, view: PairView, replicas: Replicas
   }
   // The primary's report may not show yet that the old standby has ended.
   return old.vmi === undefined ? { retiredNode: old.node } : { request: { tag: "renew", reason, vmi: old.vmi } };
-}
-
-/** True while agents of two revisions run. The agent of a node that is down is not replaced, and does not count. */
-export function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
-  const ready = nodes.filter(isNodeReady);
-  const names = new Set(ready.map(({ metadata }) => metadata.name));
-  const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
-  const list = (label: string): ReadonlySet<unknown> =>
-    new Set(running.map(({ metadata }) => metadata.labels?.[label]));
-  return list(REVISION_LABEL).size > 1 || list(VERSION_LABEL).has(EARLIER_RELEASE);
 }
 
 function planSuccessorInstance(

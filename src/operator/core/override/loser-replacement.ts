@@ -17,13 +17,12 @@ import {
 } from "../../../cluster/core/guest/pair-view.ts";
 import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type GuestNotes, readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
+import { readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
 import { type PlannedSwitchover, planRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import type { GuestContext, PairChange } from "../../../cluster/core/pair/pair-spec.ts";
 import { findAdoptedVm } from "../power/kubevirt-requests.ts";
 import { planManualStrategy } from "../../../cluster/core/sides/adoption.ts";
-import { findPodNetworkBlocker } from "../move/volume-move.ts";
-import { type VolumeMove, type PairFacts, type Outcome, adoptRolePlan } from "../operation.ts";
+import { type VolumeMove, type PairFacts, type Outcome, adoptRolePlan } from "../../../cluster/core/operation.ts";
 import {
   findLastOverride,
   findOverrideLoser,
@@ -38,6 +37,8 @@ import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { planVolumes } from "../../../cluster/core/sides/volumes.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
+import { findPodNetworkBlocker } from "../move/planned-work.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 type LoserPlan = { readonly move?: VolumeMove; readonly switchover?: PlannedSwitchover; readonly deferred?: string };
 

@@ -19,7 +19,7 @@ import {
 import { isBoundToNode } from "../../../cluster/core/pair/spec-difference.ts";
 import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
 import { type GuestContext, ownPort, type Replacement } from "../../../cluster/core/pair/pair-spec.ts";
-import { type VolumeMove, type PairFacts, type Outcome, adoptRolePlan } from "../operation.ts";
+import { type VolumeMove, type PairFacts, type Outcome, adoptRolePlan } from "../../../cluster/core/operation.ts";
 import {
   adviseOverride,
   hasOtherClaims,

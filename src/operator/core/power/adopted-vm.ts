@@ -11,7 +11,7 @@ import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../../api/custom-resource.ts";
 import { isJson, isSameJson, type Json, parseJsonObject, readObject } from "../../../lib/json-merge.ts";
 import { readResizeRecord } from "../../../cluster/core/guest/resized-spec.ts";
-import type { PairFacts, Outcome, VmFacts } from "../operation.ts";
+import type { PairFacts, Outcome, VmFacts } from "../../../cluster/core/operation.ts";
 
 /** Keeps KubeVirt from restarting the VM, and shows where it runs. Waits for a pass without another patch of the VirtualMachine. */
 export function planVmUpkeep(facts: PairFacts<"context" | "view" | "actions">): Outcome | undefined {

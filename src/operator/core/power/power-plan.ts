@@ -54,7 +54,7 @@ import { hasPowerRequest, type PowerInput, stepPower } from "./power-state.ts";
 import { type AutoRestart, planAutoRestart } from "./auto-restart.ts";
 import { isResetObsolete, planLivenessReset, planLivenessNote } from "./liveness-reset.ts";
 import { planShutdownHold } from "./shutdown-hold.ts";
-import { type PairFacts, adoptRolePlan, type Hold, type Outcome } from "../operation.ts";
+import { type PairFacts, adoptRolePlan, type Hold, type Outcome } from "../../../cluster/core/operation.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { findSnapshotHold, describeDiskCopy } from "../../../cluster/core/guest/snapshot-needs.ts";
 import { findRollbackHold } from "../../../cluster/core/sides/edit-rollback.ts";

@@ -10,12 +10,12 @@ import { type PairView, peerOf, isSideInMaintenance } from "../../../cluster/cor
 import { type Observed, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { summarizePair } from "../../../cluster/core/objects/pair-summary.ts";
 import { findUnmetVerification } from "../../../cluster/core/objects/switchover-preconditions.ts";
-import { areAgentsUpgrading, findPodNetworkBlocker, listGroupMembers } from "../move/volume-move.ts";
-import type { WorkRequest, PairFacts, Outcome } from "../operation.ts";
+import type { WorkRequest, PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { findTrialFailure, findOutdatedPart } from "./successor-trial.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { findSideMismatch } from "../../../cluster/core/pair/replica-fit.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { areAgentsUpgrading, findPodNetworkBlocker, listGroupMembers } from "../move/planned-work.ts";
 
 /** False while an agent is of an earlier release: it checks no trial, and its engine refuses a newer QEMU. */
 const canCheckTrials = (observed: Observed, { sides }: PairView): boolean =>

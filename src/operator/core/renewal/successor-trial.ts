@@ -21,7 +21,7 @@ import { buildReplicaOptions, buildReplicaTemplate, findHookImage } from "../../
 import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
 import { listActivePods } from "../../../cluster/core/pair/launcher-pods.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import type { PairFacts, Outcome } from "../operation.ts";
+import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 /** Shorter than a turn; see operator/core/move/planned-work.ts. */
 const TRIAL_TIMEOUT_MS = 300_000;

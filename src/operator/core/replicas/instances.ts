@@ -17,7 +17,7 @@ import {
 } from "../../../cluster/core/sides/adoption.ts";
 import type { SidePlan } from "../../../cluster/core/sides/side-template.ts";
 import { findStartProblem } from "../../../cluster/core/sides/start-check.ts";
-import type { PairFacts, Outcome, Findings } from "../operation.ts";
+import type { PairFacts, Outcome, Findings } from "../../../cluster/core/operation.ts";
 import { hasLeftOwnVolumes } from "../deletion/claim-handover.ts";
 import { planMetadataRepair } from "../../../cluster/core/sides/object-labels.ts";
 import { planDrainCancelled } from "../../../cluster/core/sides/cancelled-drain.ts";

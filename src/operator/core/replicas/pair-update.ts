@@ -1,5 +1,5 @@
 /** The update of the GuestPair: its roles, the notes about its replicas, and the action that applies it. */
-import { type PairFacts, type Outcome, adoptRolePlan, type PairPass } from "../operation.ts";
+import { type PairFacts, type Outcome, adoptRolePlan, type PairPass } from "../../../cluster/core/operation.ts";
 import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import { planRebootNote } from "../../../cluster/core/pair/failed-switchovers.ts";
 import { planTakeoverNote } from "./thaw.ts";

@@ -2,7 +2,7 @@
  * Protection: maintains both replicas of a VM that has a GuestPair. It has no states of its own. Each pass runs the table PROTECTION,
  * which ends with the update of the GuestPair (pair-update.ts) and with the VMIs and volumes that follow from it (instances.ts).
  */
-import type { VmFacts, Outcome, VmPass } from "../operation.ts";
+import type { VmFacts, Outcome, VmPass } from "../../../cluster/core/operation.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { planPairTeardown } from "../../../cluster/core/sides/rebound-volume.ts";

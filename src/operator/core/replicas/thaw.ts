@@ -10,9 +10,9 @@
  */
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import type { PairFacts, Outcome } from "../operation.ts";
+import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
-import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 /** KubeVirt polls the guest agent every few seconds, and may reach the API server later than the operator does. */
 const THAW_WITHIN_MS = 120_000;

@@ -21,7 +21,7 @@ import { checkRestart } from "../../../cluster/core/sides/start-check.ts";
 import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
 import { findPendingChange } from "./pending-change.ts";
 import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";
-import type { PairFacts, Outcome } from "../operation.ts";
+import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 type Progress = Pick<HardwareStatus, "phase" | "message">;
 

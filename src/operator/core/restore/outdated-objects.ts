@@ -12,7 +12,7 @@ import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest
 import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import { PRIMARY_REPORT_AGE_MAX_MS } from "../../../cluster/core/guest/stale-report.ts";
 import { DISRUPTIVE_REQUESTS } from "../../../cluster/core/objects/request-time.ts";
-import type { Findings, VmFacts, Outcome } from "../operation.ts";
+import type { Findings, VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 /** By then a node that is down is no longer Ready, and its agent counts as unresponsive. */
 const WAIT_MS = 90_000;

@@ -23,7 +23,7 @@ import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { pinContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { type ClusterObject, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
-import { type GuestNotes, readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
+import { readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
 import {
   awaitsResume,
   encodeId,
@@ -39,12 +39,13 @@ import { deletePair } from "../../../cluster/core/sides/object-cleanup.ts";
 import { planRemovalAndRestore, FINALIZER } from "../deletion/protected-vm-deletion.ts";
 import { isDiscarded } from "../deletion/deletion-guard.ts";
 import { isReplicaVolume } from "../../../cluster/core/sides/volumes.ts";
-import type { Outcome, VmFacts, PairFacts, VmPass } from "../operation.ts";
+import type { Outcome, VmFacts, PairFacts, VmPass } from "../../../cluster/core/operation.ts";
 import { planOverrideNote } from "../override/loser-replacement.ts";
 import { type OverridePlan, planOverrideRequest } from "../override/override-request.ts";
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { findPort } from "../move/side-replacement.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
 

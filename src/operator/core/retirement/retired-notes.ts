@@ -34,7 +34,7 @@ import {
 } from "../../../cluster/core/sides/stored-volumes.ts";
 import { continuesPeer, isEmptyOrNew, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
-import type { PairFacts, Outcome } from "../operation.ts";
+import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { planClaimNotes, planBlockClaimsNote } from "../../../cluster/core/sides/owner-volumes.ts";
 import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 

@@ -15,50 +15,36 @@ import {
   type VolumeRelease,
 } from "../../../api/retired-volumes.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
-import {
-  type Action,
-  limitActions,
-  type Observed,
-  type Plan,
-  type PlannedEvent,
-} from "../../../cluster/core/guest/plan-types.ts";
+import { type Action, limitActions, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { findReleaseBlocker, formatClaims, listRetiredVolumes, planVolumeDeletion } from "./retired-list.ts";
 import { findStoredVolume } from "../../../cluster/core/sides/stored-volumes.ts";
-import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 const RECHECK_MS = 1_000;
 
-export function addRetiredVolumes(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
+export function planVolumeRelease({
+  observed,
+  view,
+  actions: others,
+}: VmFacts<"observed" | "view" | "actions">): Outcome {
   const retired = listRetiredVolumes(observed, view);
   const text = observed.protectedVm.metadata.annotations?.[RELEASE_VOLUMES_ANNOTATION];
   const { accepted, refusal } = text === undefined ? {} : admitRequest(observed, view, retired, text);
   const { release, actions } =
     accepted === undefined ? advance(observed, view, retired) : { release: accepted, actions: [] };
-  const clear: readonly Action[] =
-    text === undefined ? [] : [{ tag: "clearRequest", annotation: RELEASE_VOLUMES_ANNOTATION }];
-  const refusals: readonly PlannedEvent[] =
-    refusal === undefined ? [] : [{ type: "Warning", reason: "ReleaseRefused", message: refusal }];
-  const work = chooseWork(observed, plan, actions);
-  return {
-    actions: [...clear, ...work.actions],
-    status: {
-      ...plan.status,
-      ...omitUndefined({ retiredVolumes: retired.length === 0 ? undefined : retired, volumeRelease: release }),
-    },
-    events: [...work.events, ...refusals],
-    changes: [...plan.changes, ...listRetirementEvents(observed, retired), ...listReleaseEvents(observed, release)],
-    recheckAfterMs: release?.phase === "Deleting" ? RECHECK_MS : plan.recheckAfterMs,
-  };
-}
-
-/** Lets the deletions go first, because a full quota may refuse other actions. A refused deletion does not block those. */
-function chooseWork({ refusal }: Observed, plan: Plan, deletions: readonly Action[]): Pick<Plan, "actions" | "events"> {
-  const wasRefused = deletions.some(
-    (action) => action.tag === "deleteObject" && refusal?.includes(action.name.name) === true,
+  // The deletions go first, because a full quota may refuse other actions. A refused deletion does not block those.
+  const wasRefused = actions.some(
+    (action) => action.tag === "deleteObject" && observed.refusal?.includes(action.name.name) === true,
   );
-  return deletions.length === 0 || (wasRefused && plan.actions.length > 0)
-    ? plan
-    : { actions: limitActions(deletions), events: [] };
+  const postponesOthers = actions.length > 0 && !(wasRefused && others.length > 0);
+  return {
+    postponesOthers,
+    firstActions: text === undefined ? [] : [{ tag: "clearRequest", annotation: RELEASE_VOLUMES_ANNOTATION }],
+    actions: postponesOthers ? limitActions(actions) : [],
+    events: refusal === undefined ? [] : [{ type: "Warning", reason: "ReleaseRefused", message: refusal }],
+    findings: { retiredVolumes: retired.length === 0 ? undefined : retired, volumeRelease: release },
+    ...(release?.phase === "Deleting" && { recheckAfterMs: RECHECK_MS }),
+  };
 }
 
 function parseRequest(text: string): ReleaseRequest | undefined {
@@ -139,9 +125,9 @@ function advance(observed: Observed, view: PairView | undefined, retired: readon
 }
 
 /** Reports newly retired volumes. Those of a previous standby need no attention, because they are deleted without a release. */
-function listRetirementEvents(
-  { previous, protectedVm }: Observed,
-  retired: readonly RetiredVolume[],
+export function listRetirementEvents(
+  { previous, protectedVm }: Pick<Observed, "previous" | "protectedVm">,
+  retired: readonly RetiredVolume[] = [],
 ): readonly PlannedEvent[] {
   const before = previous?.retiredVolumes ?? [];
   const added = retired.filter(
@@ -154,8 +140,8 @@ function listRetirementEvents(
   return added.length === 0 ? [] : [{ type, reason: "VolumesRetired", message }];
 }
 
-function listReleaseEvents({ previous }: Observed, release: VolumeRelease | undefined): readonly PlannedEvent[] {
-  if (release === undefined || release.id === previous?.volumeRelease?.id) {
+export function listReleaseEvents(before?: VolumeRelease, release?: VolumeRelease): readonly PlannedEvent[] {
+  if (release === undefined || release.id === before?.id) {
     return [];
   }
   const { phase, message } = release;

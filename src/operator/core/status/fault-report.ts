@@ -7,7 +7,7 @@ import { requestAnnotations } from "../../../api/requests.ts";
 import { matchesClearRequest, listCountedIncidents } from "../../../cluster/core/faults/component-faults.ts";
 import type { PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
-import type { VmFacts, Outcome } from "../operation.ts";
+import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 /** Maximum length of the condition's message. `status.faults` has the details. */
 const MESSAGE_MAX = 4_096;

@@ -35,7 +35,7 @@ import { isFromFuture } from "../../../lib/elapsed.ts";
 import { isStoppedBySpec } from "../../../cluster/core/guest/power-view.ts";
 import { encodeStall, readStall, wasDeleting } from "../../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
-import type { Findings } from "../operation.ts";
+import type { Findings } from "../../../cluster/core/operation.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
 import { describeHandover } from "../deletion/claim-handover.ts";
 import { nameConvertedVm } from "../deletion/converted-vm.ts";
@@ -47,6 +47,8 @@ import { addWebhookOutage } from "./webhook-outage.ts";
 import { formatFailoverPause } from "../../../api/last-failover.ts";
 import { RECORDED_STALL_REASONS } from "../../../api/stall.ts";
 import { encodeInvalidStatus } from "../../../cluster/core/guest/invalid-status.ts";
+import { listRetirementEvents, listReleaseEvents } from "../retirement/volume-release.ts";
+import { listSnapshotEvents } from "../../../recovery/core/plan/plan-snapshots.ts";
 
 type OptionalType = "RecoveryPointFresh" | "ObjectiveMet" | "StoreRedundant";
 type Verdicts = {
@@ -56,7 +58,7 @@ type Verdicts = {
 /** `recovery` is undefined for a guest without a DRPolicy, which has no recovery status. */
 export function planStatus(observed: Observed, findings: Findings, recovery?: RecoveryReport): ProtectedVmStatus {
   const { protectedVm, previous, pair, nodes, nowMs } = observed;
-  const { view, faults } = findings;
+  const { view, faults, retiredVolumes, volumeRelease, staleClaims, snapshots } = findings;
   const hardwareFaults = view?.sides.flatMap(listSideHardware) ?? [];
   const switchoverFailure = reportSwitchoverFailure(observed, view);
   const monitoring = reportMonitoring(observed);
@@ -85,6 +87,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
       disasterRecovery: recovery?.status,
     }),
     ...monitoring.status,
+    ...omitUndefined({ retiredVolumes, volumeRelease, staleClaims, snapshots }),
   };
   const [event] = listSideEvents(previous, status, protectedVm.spec.mode);
   const history = recordRoleChange(previous?.history, status, { view, nodes, eventMessage: event?.message, nowMs });
@@ -346,6 +349,9 @@ export function planStatusEvents(
       findStatusCondition(previous, "RecoveryPointFresh"),
       findStatusCondition(status, "RecoveryPointFresh"),
     ),
+    ...listRetirementEvents({ previous, protectedVm }, status.retiredVolumes),
+    ...listReleaseEvents(previous?.volumeRelease, status.volumeRelease),
+    ...listSnapshotEvents(previous?.snapshots?.request, status.snapshots?.request),
   ];
 }
 

@@ -14,7 +14,7 @@ import {
   isDeadEnd,
 } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { decideRunning } from "./running-condition.ts";
-import type { Findings } from "../operation.ts";
+import type { Findings } from "../../../cluster/core/operation.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { describeEngineState, formatSyncMessage, readSyncCause } from "../../../replication/core/engine-states.ts";
 import { addWebhookOutage } from "./webhook-outage.ts";

@@ -5,7 +5,7 @@
 import { STALE_CLAIMS_MAX } from "../../../api/retired-volumes.ts";
 import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
-import type { Observed, Plan } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide } from "../../../cluster/core/guest/power-view.ts";
 import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts";
 import { listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
@@ -13,15 +13,16 @@ import { hasLeftOwnVolumes } from "../deletion/claim-handover.ts";
 import { listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
+import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 
-export function addStaleClaims(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
-  const abandoned = (plan.status.retiredVolumes ?? [])
+export function reportStaleClaims({ observed, view, findings }: VmFacts<"observed" | "view" | "findings">): Outcome {
+  const abandoned = (findings.retiredVolumes ?? [])
     .filter(({ isUserOwned, reason }) => isUserOwned === true && reason !== "Detached")
     .map(({ claim }) => claim);
   const current = view === undefined ? [] : [...listReplicaClaims(observed, view), ...listFormerClaims(observed, view)];
   const names = [...current, ...abandoned];
   const staleClaims = [...new Set(names)].slice(0, STALE_CLAIMS_MAX);
-  return staleClaims.length === 0 ? plan : { ...plan, status: { ...plan.status, staleClaims } };
+  return staleClaims.length === 0 ? {} : { findings: { staleClaims } };
 }
 
 /** Lists a VirtualMachine's own claims after their replica has moved. It still names them, so its backup would take them. */

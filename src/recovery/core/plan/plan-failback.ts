@@ -24,25 +24,18 @@ import { findSource } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { RecoveryStep, FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
-import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { findRetainedRecovery } from "../../../cluster/core/guest/superseded-guard.ts";
 import { readCompletedRecovery } from "./plan-recovery.ts";
 import { toDiskNames } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import type { Outcome, Findings } from "../../../cluster/core/operation.ts";
 
-export type FailbackPlan = {
-  readonly actions: readonly Action[];
-  readonly events: readonly PlannedEvent[];
-  readonly findings: {
-    readonly recovery: RecoveryStatus;
-    readonly ready?: Verdict<"NotRunning">;
-    readonly deleting?: string;
-  };
+export type FailbackPlan = Required<Pick<Outcome, "actions" | "events" | "recheckAfterMs">> & {
+  readonly findings: Pick<Findings, "ready" | "deleting"> & { readonly recovery: RecoveryStatus };
   /** A deletion would leave the guest running unprotected, so it waits until the failback is complete or cancelled. */
   readonly blocksDeletion: boolean;
-  readonly recheckAfterMs: number | undefined;
 };
 
 type Intent = "failBack" | "stay" | "abandon";
@@ -238,7 +231,7 @@ const isSpecRemovalPending = (observed: Observed): boolean =>
   findFailbackSpec(observed.pair) !== undefined && findSource(observed).tag === "found";
 
 /** A deletion that does not have to wait for the failback reports its own progress instead. */
-function encodeProgress({ protectedVm }: Observed, status: FailbackStatus): Omit<FailbackPlan["findings"], "recovery"> {
+function encodeProgress({ protectedVm }: Observed, status: FailbackStatus): Pick<Findings, "ready" | "deleting"> {
   if (protectedVm.metadata.deletionTimestamp !== undefined) {
     return { deleting: "waiting for the vault to cancel the VM's failback" };
   }

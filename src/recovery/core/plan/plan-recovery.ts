@@ -46,6 +46,7 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { chooseFirmwareUuid } from "./recovered-machine.ts";
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
+import type { Findings } from "../../../cluster/core/operation.ts";
 
 const NODES_MAX = 100;
 
@@ -369,9 +370,7 @@ function findLastPoint(
   return last && { point: last.number, at: last.at, generation: response.started.generation, disks };
 }
 
-function summarizePending(
-  fillPlans: readonly VolumeFillPlan[],
-): Pick<RecoveryPlan["findings"], "stalled" | "waitsFor"> | undefined {
+function summarizePending(fillPlans: readonly VolumeFillPlan[]): Pick<Findings, "stalled" | "waitsFor"> | undefined {
   const problem = fillPlans.find((fillPlan) => fillPlan.problem !== undefined)?.problem;
   const waitsFor = fillPlans.find((fillPlan) => fillPlan.waitsFor !== undefined)?.waitsFor;
   if (problem !== undefined) {

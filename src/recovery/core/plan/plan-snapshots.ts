@@ -28,7 +28,7 @@ import {
 import { type Courier, findCourier, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
-import type { Action, Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { findRestartBlocker } from "../../../cluster/core/sides/start-check.ts";
 import {
   hasLasted,
@@ -44,6 +44,7 @@ import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT }
 import { findVaultBlocker, planRequestRemoval } from "./snapshot-policy.ts";
 import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 import { findCopyBlocker, planCopyCleanup, stepClaimCopy } from "./plan-claim-copy.ts";
+import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 
 type Context = { readonly observed: Observed; readonly view: PairView; readonly operation: SnapshotOperation };
 type Change = Partial<SnapshotOperation>;
@@ -62,7 +63,7 @@ const DONE_REASONS = {
 
 const isRestoreAction = (action: SnapshotRequest["action"]): boolean => action === "Restore" || action === "Copy";
 
-export function addSnapshotPlan(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
+export function planSnapshots({ observed, view }: VmFacts<"observed" | "view">): Outcome {
   const before = observed.previous?.snapshots ?? {};
   const text = observed.protectedVm.metadata.annotations?.[SNAPSHOT_REQUEST_ANNOTATION];
   const { accepted, events = [] } = admitRequest(observed, view, text);
@@ -76,11 +77,11 @@ export function addSnapshotPlan(plan: Plan, observed: Observed, view: PairView |
   });
   return {
     // The status is written before any action, so the request is never lost.
-    actions: [...removal, ...planCopyCleanup(observed, request), ...plan.actions, ...actions],
-    status: Object.keys(snapshots).length === 0 ? plan.status : { ...plan.status, snapshots },
-    events: [...plan.events, ...events],
-    changes: [...plan.changes, ...listEvents(before.request, request)],
-    recheckAfterMs: [request, before.request].some(isOperationActive) ? RECHECK_MS : plan.recheckAfterMs,
+    firstActions: [...removal, ...planCopyCleanup(observed, request)],
+    actions,
+    events,
+    findings: Object.keys(snapshots).length === 0 ? {} : { snapshots },
+    ...([request, before.request].some(isOperationActive) && { recheckAfterMs: RECHECK_MS }),
   };
 }
 
@@ -405,7 +406,7 @@ function listItems({ previous, protectedVm }: Observed, view: PairView | undefin
   return protectedVm.spec.disasterRecovery === undefined || items?.length === 0 ? undefined : items;
 }
 
-function listEvents(
+export function listSnapshotEvents(
   before: SnapshotOperation | undefined,
   now: SnapshotOperation | undefined,
 ): readonly PlannedEvent[] {

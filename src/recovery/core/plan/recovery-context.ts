@@ -1,11 +1,11 @@
 /** Input and result types of the recovery planner (plan-recovery.ts), and the helpers that its stages share. */
-import type { StalledReason, ReadyReason } from "../../../api/conditions.ts";
-import type { ProtectedVmSpec, RecoveryStatus } from "../../../api/protected-vm.ts";
+import type { StalledReason } from "../../../api/conditions.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
-import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
 import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
-import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { Outcome } from "../../../cluster/core/operation.ts";
 
 export type RecoverFromSpec = NonNullable<ProtectedVmSpec["recoverFrom"]>;
 
@@ -18,18 +18,7 @@ export type RecoveryContext = {
   readonly observedRecovery: ObservedRecovery;
 };
 
-export type RecoveryPlan = {
-  readonly actions: readonly Action[];
-  readonly findings: {
-    readonly recovery: RecoveryStatus | undefined;
-    readonly ready?: Verdict<ReadyReason>;
-    readonly stalled?: RecoveryStall;
-    readonly waitsFor?: string;
-    readonly deleting?: string;
-    readonly settlesInMs?: number;
-  };
-  readonly events: readonly PlannedEvent[];
-};
+export type RecoveryPlan = Required<Pick<Outcome, "actions" | "events" | "findings">>;
 
 /** How long a vault response is cached. It is then requested again if it led to no progress. */
 export const VAULT_RESPONSE_TTL_MS = 25_000;

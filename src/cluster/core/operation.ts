@@ -1,20 +1,20 @@
 /**
  * What all operations of the planner have in common. An operation is a pure function from facts to an outcome. Its parameter's type
- * names the facts that it reads, which include what the operations above it in operation-table.ts have decided.
+ * names the facts that it reads, which include what the operations above it in operator/core/operation-table.ts have decided.
  */
 import type { ReadyReason } from "../../api/conditions.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 import type { ProtectedVmStatus, RecoveryStatus } from "../../api/protected-vm.ts";
-import type { PairView, PairSide } from "../../cluster/core/guest/pair-view.ts";
-import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
-import type { Action, PlannedEvent, Observed } from "../../cluster/core/guest/plan-types.ts";
-import type { Vmi, ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
+import type { PairView, PairSide } from "./guest/pair-view.ts";
+import type { Verdict } from "./guest/verdicts.ts";
+import type { Action, PlannedEvent, Observed } from "./guest/plan-types.ts";
+import type { Vmi, ObjectName } from "./objects/cluster-objects.ts";
 import type { GuestNotes } from "../../api/notes-schema.ts";
-import type { PlannedSwitchover, RolePlan } from "../../cluster/core/pair/pair-roles.ts";
-import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec.ts";
+import type { PlannedSwitchover, RolePlan } from "./pair/pair-roles.ts";
+import type { GuestContext, PairChange } from "./pair/pair-spec.ts";
 import type { VolumeCheckRequest } from "../../api/volume-check-request.ts";
 import type { GuestPairSpec } from "../../api/guest-pair.ts";
-import type { StalledProblem } from "../../cluster/core/sides/side-template.ts";
+import type { StalledProblem } from "./sides/side-template.ts";
 
 /** What an operation forbids for the rest of the pass. The table says which operations each of these holds back. */
 export type Hold =
@@ -30,7 +30,12 @@ export type Hold =
   | "doubt";
 
 /** Actions, events and holds add up in the order of the table. Any other field replaces that of an earlier operation. */
-export type Outcome = Partial<Planned & Decisions>;
+export type Outcome = Partial<Planned & Decisions> & {
+  /** These precede the actions of earlier operations, whose refusal would end the pass. */
+  readonly firstActions?: readonly Action[];
+  /** Drops the actions and events of earlier operations, which a later pass plans again. */
+  readonly postponesOthers?: boolean;
+};
 
 type Planned = {
   readonly actions: readonly Action[];
@@ -101,25 +106,28 @@ export function runOperations<Pass extends Planned>(rows: readonly TableRow<Pass
   }, start);
 }
 
-const addOutcome = <Pass extends Planned>(pass: Pass, outcome: Outcome): Pass => ({
-  ...pass,
-  ...outcome,
-  actions: pass.actions.concat(outcome.actions ?? []),
-  events: pass.events.concat(outcome.events ?? []),
-  holds: pass.holds.concat(outcome.holds ?? []),
-  findings: { ...pass.findings, ...outcome.findings },
-  notes: { ...pass.notes, ...outcome.notes },
-});
+function addOutcome<Pass extends Planned>(pass: Pass, outcome: Outcome): Pass {
+  const { actions, events } = outcome.postponesOthers === true ? NOTHING_PLANNED : pass;
+  return {
+    ...pass,
+    ...outcome,
+    actions: (outcome.firstActions ?? []).concat(actions, outcome.actions ?? []),
+    events: events.concat(outcome.events ?? []),
+    holds: pass.holds.concat(outcome.holds ?? []),
+    findings: { ...pass.findings, ...outcome.findings },
+    notes: { ...pass.notes, ...outcome.notes },
+  };
+}
 
 /** The outcome of an operation that decides the roles. */
 export function adoptRolePlan(rolePlan: RolePlan): Result & Pick<Decisions, "rolePlan"> {
   return { rolePlan, actions: rolePlan.actions, events: rolePlan.events, findings: { moving: rolePlan.message } };
 }
 
-/** A step that leaves the VM unprotected for a while, and so waits for the VM's turn; see move/planned-work.ts. */
+/** A step that leaves the VM unprotected for a while, and so waits for the VM's turn; see operator/core/move/planned-work.ts. */
 export type WorkRequest = WorkStep & {
   readonly reason: string;
-  /** The step gives up a replica whose successor may be unable to run the VM; see renewal/successor-trial.ts. */
+  /** The step gives up a replica whose successor may be unable to run the VM; see operator/core/renewal/successor-trial.ts. */
   readonly needsTrial?: boolean;
 };
 
@@ -154,9 +162,9 @@ export type VolumeMove = {
   readonly retiredNode?: string;
   /** The replica that the GuestPair names from now on. */
   readonly moved?: PairSide;
-  /** `moved` is to give way to the present replica's volumes again; see override/loser-replacement.ts. */
+  /** `moved` is to give way to the present replica's volumes again; see operator/core/override/loser-replacement.ts. */
   readonly isStandIn?: boolean;
-  /** `moved` has the present replica's volumes; see deletion/claim-handover.ts. */
+  /** `moved` has the present replica's volumes; see operator/core/deletion/claim-handover.ts. */
   readonly isHandover?: boolean;
   /** The reason why the move is deferred. */
   readonly deferred?: string;
@@ -204,4 +212,4 @@ export type Findings = {
   readonly liveProtection?: ProtectedVmStatus["liveProtection"];
   /** The condition Ready of a guest that is not meant to be protected. */
   readonly ready?: Verdict<ReadyReason> | undefined;
-};
+} & Pick<ProtectedVmStatus, "retiredVolumes" | "volumeRelease" | "staleClaims" | "snapshots">;
