@@ -38,6 +38,7 @@ const wrong: Readonly<Record<string, Tree>> = {
   "zod-only-at-the-border": { "src/cluster/core/wrong.ts": ["zod"] },
   "ffi-only-in-memory": { "src/platform/qemu/wrong.ts": ["koffi"] },
   "only-declared-packages": { "src/platform/kube/wrong.ts": ["a-test-tool"] },
+  "object-types-are-not-loaded": { "src/cluster/core/loaded.ts": ["@kubevirt-ui-ext/kubevirt-api"] },
   resolvable: { "test/lab/wrong.ts": ["test/lab/missing.ts"] },
   "nothing-imports-main": { "test/lab/starter.ts": ["src/main/agent.ts"] },
   "tests-stay-out": { "src/cluster/hook/wrong.ts": ["test/lab/host.ts"] },
@@ -65,7 +66,8 @@ const write = (path: string, text: string): void => {
 /** Lists the rules that `tree` violates, each with the offending file. Its external imports are provided. */
 function listViolations(name: string, tree: Tree): readonly string[] {
   const place = join(directory, name);
-  const [dependencies, devDependencies] = [{ koffi: "1.0.0", zod: "1.0.0" }, { "a-test-tool": "1.0.0" }];
+  const dependencies = { koffi: "1.0.0", zod: "1.0.0" };
+  const devDependencies = { "a-test-tool": "1.0.0", "@kubevirt-ui-ext/kubevirt-api": "1.0.0" };
   write(join(place, "package.json"), JSON.stringify({ type: "module", dependencies, devDependencies }));
   write(join(place, "tsconfig.json"), JSON.stringify({ include: ["src", "test"] }));
   for (const dependency of Object.keys({ ...dependencies, ...devDependencies })) {

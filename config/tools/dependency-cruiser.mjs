@@ -38,6 +38,8 @@ const neverLoads = {
   "src/ui/web/main": "^src/platform/(?!kube/yaml-documents)",
 };
 const pure = "^src/lib/|^src.*/(api|core)/";
+/** The published types of Kubernetes and KubeVirt objects. */
+const objectTypes = "node_modules/(@kubernetes/client-node/dist/gen/models|@kubevirt-ui-ext/kubevirt-api)/";
 const test = "[.]test[.]ts$";
 
 export default {
@@ -63,7 +65,14 @@ export default {
         "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, and zod in api.",
       severity: "error",
       from: { path: pure, pathNot: test },
-      to: { dependencyTypes: ["core", "npm"], pathNot: "node_modules/(zod|pako|@noble/hashes)/" },
+      to: { dependencyTypes: ["core", "npm"], pathNot: ["node_modules/(zod|pako|@noble/hashes)/", objectTypes] },
+    },
+    {
+      name: "object-types-are-not-loaded",
+      comment: "Use `import type`. KubeVirt's package is a devDependency, so a release does not have it.",
+      severity: "error",
+      from: { path: "^src/" },
+      to: { path: objectTypes, dependencyTypesNot: ["type-only"] },
     },
     {
       name: "zod-only-at-the-border",
@@ -86,7 +95,7 @@ export default {
       comment: "A package must be listed in package.json, and src must not need a devDependency (src/ui/web is built).",
       severity: "error",
       from: { path: "^src/", pathNot: `^src/ui/web/|${test}` },
-      to: { dependencyTypes: ["npm-dev", "npm-no-pkg", "npm-unknown"] },
+      to: { dependencyTypes: ["npm-dev", "npm-no-pkg", "npm-unknown"], pathNot: objectTypes },
     },
     {
       name: "resolvable",

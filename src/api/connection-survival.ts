@@ -1,5 +1,5 @@
 /** Whether a VM's open connections survive, in one line. The operator's status, `protect` and the console all show this one. */
-import { type Json, readObjects, readText } from "../lib/json-merge.ts";
+import { readText, asText, asObjects } from "../lib/json-merge.ts";
 import { text } from "./fields.ts";
 import type { GuestBlocker } from "./guest-blockers.ts";
 import { applyKubevirtDefaults } from "./kubevirt-defaults.ts";
@@ -10,6 +10,7 @@ import {
   type NetworkEnvironment,
 } from "./network-blockers.ts";
 import { isPodsOwnNetwork } from "./pod-network.ts";
+import { listInstanceInterfaces, type InstanceNetwork } from "./kube-types.ts";
 
 const LINE_LENGTH_MAX = 1_024;
 
@@ -36,10 +37,10 @@ export function formatConnectionSurvival(mode: string, vm: NetworkedVm, environm
 function listOutcomes(vm: NetworkedVm, environment: NetworkEnvironment): readonly Outcome[] {
   const blockers = listNetworkBlockers(vm, environment);
   const hasFixedAddress = blockers.some(({ code, severity }) => code === "PodAddressIsFixed" && severity === "refused");
-  return readObjects(vm.spec, "domain", "devices", "interfaces").flatMap((device, index): readonly Outcome[] => {
-    const name = readText(device, "name") ?? "";
-    const network = readObjects(vm.spec, "networks").find((each) => each["name"] === name);
-    if (network === undefined || device["state"] === "absent") {
+  return listInstanceInterfaces(vm.spec).flatMap((device, index): readonly Outcome[] => {
+    const name = asText(device.name) ?? "";
+    const network = asObjects(vm.spec.networks).find((each) => each.name === name);
+    if (network === undefined || device.state === "absent") {
       return [];
     }
     if (hasFixedAddress) {
@@ -51,11 +52,11 @@ function listOutcomes(vm: NetworkedVm, environment: NetworkEnvironment): readonl
 }
 
 function evaluateNetwork(
-  network: Json,
+  network: InstanceNetwork,
   blockers: readonly GuestBlocker[],
   { namespace, findAttachment }: NetworkEnvironment,
 ): Omit<Outcome, "name"> {
-  const subject = `interface ${readText(network, "name") ?? ""}`;
+  const subject = `interface ${asText(network.name) ?? ""}`;
   if (isPodsOwnNetwork(network)) {
     return { why: `${subject} is on the pod network`, isCertain: true };
   }

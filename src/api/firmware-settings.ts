@@ -1,5 +1,6 @@
 /** Reads and writes the Secure Boot and TPM settings in the `domain` of a VirtualMachineInstance. */
-import { isJson, type Json, readPath } from "../lib/json-merge.ts";
+import { isJson, type Json } from "../lib/json-merge.ts";
+import type { InstanceDomain } from "./kube-types.ts";
 
 /** The size of a claim for restored firmware state. That needs 1 MiB, but XFS needs 300. */
 export const FIRMWARE_CLAIM_BYTES = 512 * 2 ** 20;
@@ -7,12 +8,12 @@ export const FIRMWARE_CLAIM_BYTES = 512 * 2 ** 20;
 export type FirmwareSettings = { readonly isEfi: boolean; readonly hasSecureBoot: boolean; readonly hasTpm: boolean };
 
 /** KubeVirt enables Secure Boot unless `efi` disables it. */
-export function readFirmwareSettings(domain: Json): FirmwareSettings {
-  const [efi, tpm] = [readPath(domain, "firmware", "bootloader", "efi"), readPath(domain, "devices", "tpm")];
-  const hasTpm = isJson(tpm) && tpm["enabled"] !== false;
+export function readFirmwareSettings(domain: InstanceDomain): FirmwareSettings {
+  const [efi, tpm] = [domain.firmware?.bootloader?.efi, domain.devices?.tpm];
+  const hasTpm = isJson(tpm) && tpm.enabled !== false;
   return {
     isEfi: isJson(efi),
-    hasSecureBoot: isJson(efi) && efi["secureBoot"] !== false,
+    hasSecureBoot: isJson(efi) && efi.secureBoot !== false,
     hasTpm,
   };
 }

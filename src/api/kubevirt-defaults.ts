@@ -5,23 +5,24 @@
  * One difference: KubeVirt gives a VM without interfaces the bridge binding by default, which cannot follow a failover. Here it gets
  * masquerade.
  */
-import { type Json, mergeJson, readObject, readObjects } from "../lib/json-merge.ts";
+import { mergeJson, asObject, asObjects } from "../lib/json-merge.ts";
+import type { InstanceVolume, InstanceSpec } from "./kube-types.ts";
 
 /** The claim that `virtctl memory-dump` has written to. It stays in the VM's spec, but the VM has no disk for it. */
-export const isMemoryDump = (volume: Json): boolean => volume["memoryDump"] !== undefined;
+export const isMemoryDump = (volume: InstanceVolume): boolean => volume.memoryDump !== undefined;
 
 /** Idempotent. */
-export function applyKubevirtDefaults(spec: Json): Json {
-  const devices = readObject(spec, "domain", "devices");
+export function applyKubevirtDefaults(spec: InstanceSpec): InstanceSpec {
+  const devices = asObject(spec.domain?.devices);
   const [disks, interfaces, networks] = [
-    readObjects(devices, "disks"),
-    readObjects(devices, "interfaces"),
-    readObjects(spec, "networks"),
+    asObjects(devices.disks),
+    asObjects(devices.interfaces),
+    asObjects(spec.networks),
   ];
-  const attached = new Set([...disks, ...readObjects(devices, "filesystems")].map(({ name }) => name));
-  const unattached = readObjects(spec, "volumes").filter((each) => !attached.has(each["name"]) && !isMemoryDump(each));
+  const attached = new Set([...disks, ...asObjects(devices.filesystems)].map(({ name }) => name));
+  const unattached = asObjects(spec.volumes).filter((each) => !attached.has(each.name) && !isMemoryDump(each));
   const needsDefaultNetwork =
-    interfaces.length === 0 && networks.length === 0 && devices["autoattachPodInterface"] !== false;
+    interfaces.length === 0 && networks.length === 0 && devices.autoattachPodInterface !== false;
   const added = {
     ...(unattached.length === 0 ? {} : { disks: [...disks, ...unattached.map(({ name }) => ({ name }))] }),
     ...(needsDefaultNetwork ? { interfaces: [{ name: "default", masquerade: {} }] } : {}),
@@ -38,9 +39,9 @@ export function applyKubevirtDefaults(spec: Json): Json {
 export const DEFAULT_INPUT = { name: "default-0", type: "tablet" };
 
 /** KubeVirt acts on `autoattachInputDevice` only for a VirtualMachine's own VMI, so the other replica would have no tablet. */
-export function attachInputDevice(spec: Json): Json {
-  const devices = readObject(spec, "domain", "devices");
-  return devices["autoattachInputDevice"] === true && readObjects(devices, "inputs").length === 0
+export function attachInputDevice(spec: InstanceSpec): InstanceSpec {
+  const devices = asObject(spec.domain?.devices);
+  return devices.autoattachInputDevice === true && asObjects(devices.inputs).length === 0
     ? mergeJson(spec, { domain: { devices: { inputs: [DEFAULT_INPUT] } } })
     : spec;
 }

@@ -3,8 +3,9 @@
  * the standby's pod. The primary's agent runs it instead (agent/liveness-prober.ts), and the operator resets a VM that fails it.
  */
 import { z } from "zod";
-import { type Json, mergeJson, readObjects, readPath } from "../lib/json-merge.ts";
+import { type Json, mergeJson, readPath, asObjects } from "../lib/json-merge.ts";
 import { struct, text, time } from "./fields.ts";
+import { type InstanceSpec, listInstanceInterfaces } from "./kube-types.ts";
 
 /** The probe is stored in an annotation of the GuestPair. */
 const PROBE_LENGTH_MAX = 16_384;
@@ -69,8 +70,11 @@ export const usesNetwork = ({ httpGet, tcpSocket }: LivenessProbe): boolean => (
 type ProbeProblem = { readonly field: string; readonly message: string };
 
 /** `spec` is that of a VMI. The result is empty if it has no probe. */
-export function parseLivenessProbe(spec: Json): { readonly probe?: LivenessProbe; readonly problem?: ProbeProblem } {
-  if ((spec["livenessProbe"] ?? undefined) === undefined) {
+export function parseLivenessProbe(spec: InstanceSpec): {
+  readonly probe?: LivenessProbe;
+  readonly problem?: ProbeProblem;
+} {
+  if ((spec.livenessProbe ?? undefined) === undefined) {
     return {};
   }
   const result = livenessProbe.safeParse(resolvePorts(spec)["livenessProbe"]);
@@ -78,20 +82,21 @@ export function parseLivenessProbe(spec: Json): { readonly probe?: LivenessProbe
     const [{ path, message } = { path: [], message: "is invalid" }] = result.error.issues;
     return { problem: { field: ["livenessProbe", ...path].join("."), message } };
   }
-  const hasPodNetwork = readObjects(spec, "networks").some((network) => network["pod"] !== undefined);
+  const hasPodNetwork = asObjects(spec.networks).some((network) => network.pod !== undefined);
   return usesNetwork(result.data) && !hasPodNetwork
     ? { problem: { field: "livenessProbe", message: "needs the pod network for httpGet and tcpSocket" } }
     : { probe: result.data };
 }
 
-function resolvePorts(spec: Json): Json {
-  const ports = readObjects(spec, "domain", "devices", "interfaces").flatMap((each) => readObjects(each, "ports"));
-  return ["httpGet", "tcpSocket"].reduce((resolved, handler) => {
-    const given = readPath(spec, "livenessProbe", handler, "port");
+function resolvePorts(spec: InstanceSpec): Json {
+  const ports = listInstanceInterfaces(spec).flatMap((each) => asObjects(each.ports));
+  return ["httpGet", "tcpSocket"].reduce<Json>((resolved, handler) => {
+    // The published types lack `port`.
+    const given = readPath(spec.livenessProbe, handler, "port");
     if (typeof given !== "string") {
       return resolved;
     }
-    const port = ports.find(({ name }) => name === given)?.["port"] ?? Number(given);
+    const port = ports.find(({ name }) => name === given)?.port ?? Number(given);
     return mergeJson(resolved, { livenessProbe: { [handler]: { port } } });
   }, spec);
 }

@@ -1,11 +1,17 @@
 /** Readers for the NetworkAttachmentDefinitions of a VMI's spec. */
-import { type Json, parseJsonObject, readObjects, readPath, readText } from "../lib/json-merge.ts";
+import { type Json, parseJsonObject, readObjects, readText, asText, asObjects } from "../lib/json-merge.ts";
 import { isBridged } from "./guest-blockers.ts";
 import { podDevicesOf } from "./mac-translation.ts";
+import {
+  type InstanceInterface,
+  type InstanceNetwork,
+  type InstanceSpec,
+  listInstanceInterfaces,
+} from "./kube-types.ts";
 
 export type AttachedInterface = {
   readonly name: string;
-  readonly device: Json;
+  readonly device: InstanceInterface;
   /** The `NAMESPACE/NAME` of its definition. */
   readonly key: string;
   /** The prefix of Kube-OVN's annotations for it. */
@@ -13,17 +19,17 @@ export type AttachedInterface = {
 };
 
 /** The `NAMESPACE/NAME` of a network's definition; undefined for the pod network. */
-export function findAttachmentKey(network: Json, namespace: string): string | undefined {
-  const name = readText(network, "multus", "networkName");
+export function findAttachmentKey(network: InstanceNetwork, namespace: string): string | undefined {
+  const name = asText(network.multus?.networkName);
   return name === undefined || name.includes("/") ? name : `${namespace}/${name}`;
 }
 
 /** Lists the interfaces that are bridged to a secondary network. */
-export function listAttachedInterfaces(spec: Json, namespace: string): readonly AttachedInterface[] {
-  const networks = readObjects(spec, "networks").filter((each) => readPath(each, "multus", "default") !== true);
-  const keys = new Map(networks.map((each) => [each["name"], findAttachmentKey(each, namespace)]));
-  return readObjects(spec, "domain", "devices", "interfaces").flatMap((device) => {
-    const name = readText(device, "name") ?? "";
+export function listAttachedInterfaces(spec: InstanceSpec, namespace: string): readonly AttachedInterface[] {
+  const networks = asObjects(spec.networks).filter((each) => each.multus?.default !== true);
+  const keys = new Map(networks.map((each) => [each.name, findAttachmentKey(each, namespace)]));
+  return listInstanceInterfaces(spec).flatMap((device) => {
+    const name = asText(device.name) ?? "";
     const key = keys.get(name);
     if (key === undefined || !isBridged(device)) {
       return [];

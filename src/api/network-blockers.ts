@@ -2,7 +2,7 @@
  * Network blockers: networks that cannot follow a VM to its other replica. Unlike those of guest-blockers.ts, they
  * block only new protection: replication itself works, so an already protected VM gets a warning.
  */
-import { type Json, readObjects, readPath, readText } from "../lib/json-merge.ts";
+import { type Json, readObjects, readPath, readText, asObjects, asText } from "../lib/json-merge.ts";
 import { listFixedAddressBlockers } from "./fixed-addresses.ts";
 import type { GuestBlocker } from "./guest-blockers.ts";
 import { applyKubevirtDefaults } from "./kubevirt-defaults.ts";
@@ -10,6 +10,12 @@ import { findAttachmentKey, listAttachedInterfaces, parsePlugins } from "./netwo
 import type { ObjectMeta } from "./object-meta.ts";
 import { classifyOvn, validateOvnInterface } from "./ovn-networks.ts";
 import { isPodsOwnNetwork, validatePodInterface } from "./pod-network.ts";
+import {
+  type InstanceSpec,
+  listInstanceInterfaces,
+  type InstanceInterface,
+  type InstanceNetwork,
+} from "./kube-types.ts";
 
 /** Finds a NetworkAttachmentDefinition by `NAMESPACE/NAME`. One that is not found is not validated. */
 export type FindAttachment = (key: string) => object | undefined;
@@ -29,12 +35,12 @@ export const allowsNetworkLoss = ({ metadata, spec }: Protection): boolean =>
 type Problem = Omit<GuestBlocker, "field">;
 
 /** The `NAMESPACE/NAME` of each NetworkAttachmentDefinition that a VMI's spec names. */
-export const listAttachmentKeys = (spec: Json, namespace: string): readonly string[] =>
-  readObjects(spec, "networks").flatMap((network) => findAttachmentKey(network, namespace) ?? []);
+export const listAttachmentKeys = (spec: InstanceSpec, namespace: string): readonly string[] =>
+  asObjects(spec.networks).flatMap((network) => findAttachmentKey(network, namespace) ?? []);
 
 export type NetworkedVm = {
   /** The spec and annotations of its VMIs. */
-  readonly spec: Json;
+  readonly spec: InstanceSpec;
   readonly annotations: Json;
   readonly virtualMachine?: { readonly metadata: Pick<ObjectMeta, "annotations"> } | undefined;
 };
@@ -50,9 +56,9 @@ export type NetworkEnvironment = {
 
 export function listNetworkBlockers(vm: NetworkedVm, environment: NetworkEnvironment): readonly GuestBlocker[] {
   const spec = applyKubevirtDefaults(vm.spec);
-  const ofInterfaces = readObjects(spec, "domain", "devices", "interfaces").flatMap((device, index) => {
-    const name = readText(device, "name") ?? "";
-    const network = readObjects(spec, "networks").find((each) => each["name"] === name);
+  const ofInterfaces = listInstanceInterfaces(spec).flatMap((device, index) => {
+    const name = asText(device.name) ?? "";
+    const network = asObjects(spec.networks).find((each) => each.name === name);
     const problem = network && validateInterface(device, network, vm, environment);
     const field = `spec.domain.devices.interfaces[${index}]`;
     return problem === undefined ? [] : [{ ...problem, field, message: `interface ${name} ${problem.message}` }];
@@ -61,8 +67,8 @@ export function listNetworkBlockers(vm: NetworkedVm, environment: NetworkEnviron
 }
 
 function validateInterface(
-  device: Json,
-  network: Json,
+  device: InstanceInterface,
+  network: InstanceNetwork,
   vm: NetworkedVm,
   environment: NetworkEnvironment,
 ): Problem | undefined {
@@ -70,7 +76,7 @@ function validateInterface(
   if (key === undefined || isPodsOwnNetwork(network)) {
     return validatePodInterface(device, network, environment.namespaceLabels);
   }
-  const attached = listAttachedInterfaces(vm.spec, environment.namespace).find(({ name }) => name === device["name"]);
+  const attached = listAttachedInterfaces(vm.spec, environment.namespace).find(({ name }) => name === device.name);
   if (attached === undefined) {
     return undefined;
   }
@@ -130,5 +136,5 @@ const unfiltered = (network: string, remedy: string): Problem => ({
 });
 
 /** `spec` is that of a VMI. */
-export const hasPodNetwork = (spec: Json | undefined): boolean =>
-  readObjects(spec, "networks").some(({ pod }) => pod !== undefined);
+export const hasPodNetwork = (spec: InstanceSpec | undefined): boolean =>
+  asObjects(spec?.networks).some(({ pod }) => pod !== undefined);

@@ -4,6 +4,7 @@ import { isJson, type Json, parseJsonObject, readPath, readText } from "../lib/j
 import { struct, text } from "./fields.ts";
 import { optionalText } from "./note-fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
+import type { Unchecked, InstanceTemplate } from "./kube-types.ts";
 
 export const machineReport = struct({
   digest: text(64).optional().describe("A hash of the description. Replicas with the same hardware have the same one."),
@@ -18,12 +19,15 @@ export type MachineReport = z.output<typeof machineReport>;
 /** On a GuestPair: a {@link MachinePin} as JSON. It is not in the notes, which are parsed far more often. */
 export const PIN_ANNOTATION = "twinrun.dev/pinned-machine";
 
+/** A part of a VMI template. */
+export type PinnedTemplate = Unchecked<{ labels: Json; annotations: Json }> & Pick<InstanceTemplate, "spec">;
+
 /** The state of cluster/core/sides/edit-rollback.ts. */
 export const editFallback = z.object({
   /** The pod settings with which both replicas have last started. One replica suffices for the labels. */
-  pod: z.custom<Json>(isJson),
+  pod: z.custom<PinnedTemplate>(isJson),
   /** The pinned template of the previous run, until the VM runs again. */
-  template: z.custom<Json>(isJson).optional(),
+  template: z.custom<PinnedTemplate>(isJson).optional(),
   /** A hash of the edit, to which the fields below refer. */
   digest: optionalText,
   /** The UIDs of the VMIs that existed when it was made, rolled back or tried again. */
@@ -43,7 +47,7 @@ export type EditFallback = z.output<typeof editFallback>;
 
 export type MachinePin = {
   /** The VMI template from which the VM was started; see cluster/core/guest/pinned-template.ts. */
-  readonly template?: Json | undefined;
+  readonly template?: PinnedTemplate | undefined;
   /** The VM already ran when the template was stored, so the template may have been edited since the start. */
   readonly isAssumed?: true | undefined;
   /** The VM has run since it was last stopped. */

@@ -1,7 +1,13 @@
 /** A VM's interface on the pod network: which bindings can be protected, and the change from bridge to masquerade. */
 import { z } from "zod";
-import { type Json, mergeJson, readObjects, readPath, readText } from "../lib/json-merge.ts";
+import { type Json, mergeJson, asText, asObjects } from "../lib/json-merge.ts";
 import { type GuestBlocker, isBridged } from "./guest-blockers.ts";
+import {
+  type InstanceNetwork,
+  type InstanceInterface,
+  type InstanceSpec,
+  listInstanceInterfaces,
+} from "./kube-types.ts";
 
 export const allowMasquerade = z
   .boolean("true or false")
@@ -16,18 +22,22 @@ const PRIMARY_NETWORK_LABEL = "k8s.ovn.org/primary-user-defined-network";
 type Problem = Omit<GuestBlocker, "field">;
 
 /** Whether this is the pod's own network, also if Multus provides it. */
-export const isPodsOwnNetwork = (network: Json): boolean =>
-  readText(network, "multus", "networkName") === undefined || readPath(network, "multus", "default") === true;
+export const isPodsOwnNetwork = (network: InstanceNetwork): boolean =>
+  asText(network.multus?.networkName) === undefined || network.multus?.default === true;
 
 /** OpenShift's binding for primary user-defined networks. */
-const isL2Bridge = (device: Json): boolean => readText(device, "binding", "name") === "l2bridge";
+const isL2Bridge = (device: InstanceInterface): boolean => device.binding?.name === "l2bridge";
 
 /** KubeVirt has masquerade only for `pod: {}`. */
-const canMasquerade = (device: Json, network: Json | undefined): boolean =>
-  network?.["pod"] !== undefined && isBridged(device) && !isL2Bridge(device);
+const canMasquerade = (device: InstanceInterface, network: InstanceNetwork | undefined): boolean =>
+  network?.pod !== undefined && isBridged(device) && !isL2Bridge(device);
 
 /** `network` is the pod's own. The message follows the interface's name. */
-export function validatePodInterface(device: Json, network: Json, namespaceLabels: Json = {}): Problem | undefined {
+export function validatePodInterface(
+  device: InstanceInterface,
+  network: InstanceNetwork,
+  namespaceLabels: Json = {},
+): Problem | undefined {
   if (isL2Bridge(device)) {
     return onUserDefinedNetwork("binding l2bridge");
   }
@@ -46,9 +56,8 @@ const onUserDefinedNetwork = (evidence: string): Problem => ({
     "or use masquerade in a namespace without a primary user-defined network",
 });
 
-function refuseBridge(device: Json, network: Json): Problem {
-  const ports =
-    readObjects(device, "ports").length === 0 ? "" : "; masquerade forwards only the interface's listed ports";
+function refuseBridge(device: InstanceInterface, network: InstanceNetwork): Problem {
+  const ports = asObjects(device.ports).length === 0 ? "" : "; masquerade forwards only the interface's listed ports";
   return {
     code: "BridgeOnPodNetwork",
     severity: "refused",
@@ -60,21 +69,19 @@ function refuseBridge(device: Json, network: Json): Problem {
   };
 }
 
-const listInterfaces = (spec: Json): readonly Json[] => readObjects(spec, "domain", "devices", "interfaces");
-
 /** Finds the interface that `spec.allowMasquerade` changes. `spec` is that of a VMI. */
-export const findPodBridge = (spec: Json): Json | undefined =>
-  listInterfaces(spec).find((device) =>
+export const findPodBridge = (spec: InstanceSpec): InstanceInterface | undefined =>
+  listInstanceInterfaces(spec).find((device) =>
     canMasquerade(
       device,
-      readObjects(spec, "networks").find(({ name }) => name === device["name"]),
+      asObjects(spec.networks).find(({ name }) => name === device.name),
     ),
   );
 
 /** Applies `spec.allowMasquerade` of a ProtectedVM to the spec of a VMI. Idempotent. */
-export function applyMasquerade(spec: Json, isAllowed: boolean | undefined): Json {
+export function applyMasquerade(spec: InstanceSpec, isAllowed: boolean | undefined): Json {
   const bridge = isAllowed === true ? findPodBridge(spec) : undefined;
-  const interfaces = listInterfaces(spec).map((device) =>
+  const interfaces = listInstanceInterfaces(spec).map((device) =>
     device === bridge ? mergeJson(device, { bridge: null, binding: null, masquerade: {} }) : device,
   );
   return bridge === undefined ? spec : mergeJson(spec, { domain: { devices: { interfaces } } });

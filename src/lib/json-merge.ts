@@ -1,5 +1,5 @@
 /**
- * JSON object helpers: access by path, and JSON merge patches (RFC 7386: null removes a field, and a list is replaced
+ * JSON object helpers: tolerant reads, and JSON merge patches (RFC 7386: null removes a field, and a list is replaced
  * entirely).
  */
 export type Json = Readonly<Record<string, unknown>>;
@@ -23,21 +23,28 @@ export function readPath(value: unknown, ...path: readonly string[]): unknown {
   return path.reduce<unknown>((at, name) => (isJson(at) && Object.hasOwn(at, name) ? at[name] : undefined), value);
 }
 
-export function readText(value: unknown, ...path: readonly string[]): string | undefined {
-  const found = readPath(value, ...path);
-  return typeof found === "string" && found !== "" ? found : undefined;
-}
+/** What should be a list, in an object that nothing has validated. The number stands for any other value. */
+export type UncheckedList<Item> = readonly Item[] | number | null;
 
-export function readObject(value: unknown, ...path: readonly string[]): Json {
-  const found = readPath(value, ...path);
-  return isJson(found) ? found : {};
-}
+export const asText = (value: unknown): string | undefined =>
+  typeof value === "string" && value !== "" ? value : undefined;
 
-/** The objects of a list; anything else in it is skipped. */
-export function readObjects(value: unknown, ...path: readonly string[]): readonly Json[] {
-  const found = readPath(value, ...path);
-  return Array.isArray(found) ? found.filter(isJson) : [];
-}
+export const asObject = <T extends object>(value: T | null | undefined): Partial<T> => (isJson(value) ? value : {});
+
+/** Skips any item that is no object. */
+export const asObjects = <T extends object>(list: UncheckedList<T | null> | undefined): readonly T[] =>
+  Array.isArray(list) ? (list.filter(isJson) as T[]) : [];
+
+export const asStrings = (list: unknown): readonly string[] => (Array.isArray(list) ? list.map(String) : []);
+
+export const readText = (value: unknown, ...path: readonly string[]): string | undefined =>
+  asText(readPath(value, ...path));
+
+export const readObject = (value: unknown, ...path: readonly string[]): Json =>
+  asObject(readPath(value, ...path) as Json);
+
+export const readObjects = (value: unknown, ...path: readonly string[]): readonly Json[] =>
+  asObjects(readPath(value, ...path) as UncheckedList<Json>);
 
 /** Applies the merge patch to `target` and returns the result. */
 export function mergeJson(target: Json, patch: Json): Json {

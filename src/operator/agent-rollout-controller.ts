@@ -171,7 +171,7 @@ function readAgent(pod: Pod, desired: string | undefined): AgentPod {
 
 function readStart({ status }: Pod): number | undefined {
   const startedAt = status?.containerStatuses?.[0]?.state?.running?.startedAt;
-  return startedAt === undefined ? undefined : Date.parse(startedAt);
+  return startedAt === undefined ? undefined : Date.parse(startedAt ?? "");
 }
 
 /** An unscheduled pod has no transition time for Ready. */

@@ -22,7 +22,7 @@ import {
   VMI_CONDITION_TYPES,
   type Volume,
 } from "../core/objects/cluster-objects.ts";
-import { readPluggableParts, summarizeInstance } from "../core/objects/instance-summary.ts";
+import { readPluggableParts, summarizeInstance, type InstanceStatus } from "../core/objects/instance-summary.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
 import { DISRUPTIVE_REQUESTS } from "../core/objects/request-time.ts";
@@ -34,9 +34,10 @@ import { NETWORK_STATUS_ANNOTATION, NETWORKS_ANNOTATION } from "../core/sides/mi
 import { SHUTDOWN_MESSAGE } from "../core/objects/node-eligibility.ts";
 import { PREALLOCATED_ANNOTATION } from "../core/sides/volumes.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
-import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
 import { STATE_CLAIM_LABEL } from "../core/objects/persistent-state.ts";
+import type { InstanceSpec } from "../../api/kube-types.ts";
+import { asObjects, asText } from "../../lib/json-merge.ts";
 
 /** An object as the API server returns it. */
 export type RawObject = KubeObject & ClusterObject;
@@ -121,7 +122,7 @@ type StringMap = Readonly<Record<string, string>>;
 const pick = (entries: StringMap | undefined, shouldRetain: (name: string) => boolean): StringMap =>
   Object.fromEntries(Object.entries(entries ?? {}).filter(([name]) => shouldRetain(name)));
 
-export function trimVmi(object: RawObject): Trimmed<Vmi> {
+export function trimVmi(object: RawObject): Vmi & Pick<Trimmed<Vmi>, "status"> {
   const {
     phase,
     nodeName,
@@ -141,15 +142,15 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
       : { type, status, message },
   );
   const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
-  const spec = readObject(object, "spec");
-  const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(trimInterface) : undefined;
+  const { spec = {}, status = {} } = object as RawObject & { readonly status?: InstanceStatus };
+  const interfaces = isProtected ? (status.interfaces ?? []).flatMap(trimInterface) : undefined;
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL, TRIAL_LABEL] }),
     memoryBytes: isProtected ? readPluggableParts(spec).memoryBytes : undefined,
-    outline: isProtected ? undefined : summarizeInstance(spec, readObject(object, "status")),
-    spec: isProtected ? trimVmiSpec(object.spec) : {},
+    outline: isProtected ? undefined : summarizeInstance(spec, status),
+    spec: isProtected ? trimVmiSpec(spec) : {},
     status: {
       phase,
       nodeName,
@@ -164,21 +165,21 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
   };
 }
 
-const trimVmiSpec = (spec: Json | undefined): Json => ({
-  hostname: spec?.["hostname"],
-  networks: readObjects(spec, "networks"),
-  volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
-  tolerations: readObjects(spec, "tolerations"),
-  terminationGracePeriodSeconds: spec?.["terminationGracePeriodSeconds"],
+const trimVmiSpec = (spec: InstanceSpec): Trimmed<Vmi>["spec"] => ({
+  hostname: spec.hostname,
+  networks: asObjects(spec.networks),
+  volumes: asObjects(spec.volumes).filter((volume) => claimNameOf(volume) !== undefined),
+  tolerations: asObjects(spec.tolerations),
+  terminationGracePeriodSeconds: spec.terminationGracePeriodSeconds,
 });
 
-function trimInterface(given: Json): readonly AllFields<VmiInterface>[] {
+function trimInterface(given: NonNullable<InstanceStatus["interfaces"]>[number]): readonly AllFields<VmiInterface>[] {
   const { ipAddress: first, ipAddresses: all } = given;
-  const name = readText(given, "name");
-  const ipAddress = findGuestAddress([first, ...(Array.isArray(all) ? (all as readonly unknown[]) : [])]);
+  const name = asText(given.name);
+  const ipAddress = findGuestAddress([first, ...(all ?? [])]);
   return name === undefined || ipAddress === undefined
     ? []
-    : [{ name, ipAddress, infoSource: readText(given, "infoSource") }];
+    : [{ name, ipAddress, infoSource: asText(given.infoSource) }];
 }
 
 /** Returns the first ordinary unicast address. The guest agent is untrusted, so special addresses are dropped. */
@@ -301,11 +302,11 @@ const trimConditions = (
       message: message?.includes(SHUTDOWN_MESSAGE) === true ? SHUTDOWN_MESSAGE : undefined,
     }));
 
-export const trimScheduledPod = ({ metadata, spec }: RawObject): ScheduledPod => ({
+export const trimScheduledPod = ({ metadata, spec = {} }: RawObject): ScheduledPod => ({
   namespace: metadata.namespace ?? "",
   name: metadata.name,
   labels: metadata.labels ?? {},
-  node: readText(spec, "nodeName") ?? "",
+  node: asText(spec["nodeName"]) ?? "",
   isTerminating: metadata.deletionTimestamp !== undefined,
   antiAffinity: listAntiAffinityTerms(spec),
 });

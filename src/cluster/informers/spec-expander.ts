@@ -1,5 +1,5 @@
 /** Client of KubeVirt's subresource `expand-vm-spec`, for the operator and for doctor. See spec-expansion.ts. */
-import { isJson, type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
+import { isJson, type Json, mergeJson, readObject, asObject } from "../../lib/json-merge.ts";
 import { sha256 } from "../../lib/sha.ts";
 import { type ClusterReader, isTolerableKubeError } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode, type KubeFailure } from "../../platform/kube/kube-failure.ts";
@@ -9,6 +9,7 @@ import {
   extractExpansionPatch,
   formatPresets,
 } from "../core/objects/spec-expansion.ts";
+import type { VmSpec } from "../../api/kube-types.ts";
 
 /** Sends the spec of a VirtualMachine in `namespace` to KubeVirt, and returns it expanded. Throws a KubeFailure. */
 export type SpecExpander = (namespace: string, spec: Json) => Promise<Json>;
@@ -33,8 +34,8 @@ export const createSpecExpander =
   };
 
 /** Leaves out the run strategy and the template's annotations, which change in a failover: that must not depend on KubeVirt's API. */
-export const digestSpec = (spec: Json): string =>
-  sha256(JSON.stringify([spec["instancetype"], spec["preference"], readObject(spec, "template", "spec")])).slice(0, 16);
+export const digestSpec = (spec: VmSpec): string =>
+  sha256(JSON.stringify([spec.instancetype, spec.preference, asObject(spec.template?.spec)])).slice(0, 16);
 
 export async function requestExpansion(expand: SpecExpander, namespace: string, spec: Json): Promise<ExpansionResult> {
   const request = encodeExpansionRequest(spec);

@@ -12,7 +12,10 @@ import {
 } from "../../cluster/core/objects/cluster-objects.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import { findLabelMismatch, findUntoleratedTaint, STATE_TAINTS } from "../../cluster/core/objects/node-rules.ts";
-import { readText } from "../../lib/json-merge.ts";
+import type { InstanceSpec } from "../../api/kube-types.ts";
+
+/** A pod as the API server lists it. Its scheduling rules have the same names as a VMI's. */
+type ListedPod = Pod & { readonly spec?: InstanceSpec | undefined; readonly status?: { readonly phase?: string } };
 
 const CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane";
 
@@ -32,13 +35,11 @@ export const identifyAvailableNodes = (nodes: readonly ClusterNode[]): string =>
 
 /** Returns the pod to evict. `leader` is the name of the leader's pod. */
 export function chooseSpareToMove(
-  pods: readonly Pod[],
+  pods: readonly ListedPod[],
   nodes: readonly ClusterNode[],
   leader: string,
 ): string | undefined {
-  const live = pods.filter(
-    (pod) => !isTerminating(pod) && !["Succeeded", "Failed"].includes(readText(pod.status, "phase") ?? ""),
-  );
+  const live = pods.filter((pod) => !isTerminating(pod) && !["Succeeded", "Failed"].includes(pod.status?.phase ?? ""));
   const own = live.find(({ metadata }) => metadata.name === leader);
   const spare = live.find((pod) => pod !== own);
   if (own === undefined || spare === undefined || !live.every((pod) => isSettledBeside(pod, own))) {
@@ -59,5 +60,5 @@ const isSettledBeside = (pod: Pod, leader: Pod): boolean =>
 
 const isControlPlane = (node: ClusterNode | undefined): boolean => CONTROL_PLANE_LABEL in { ...node?.metadata.labels };
 
-const canRun = (node: ClusterNode, { spec = {} }: Pod): boolean =>
+const canRun = (node: ClusterNode, { spec = {} }: ListedPod): boolean =>
   isAvailable(node) && (findUntoleratedTaint(spec, node) ?? findLabelMismatch(spec, node, undefined)) === undefined;

@@ -9,10 +9,9 @@ import { type DeletionPermit, formatDeletionProof } from "../../cluster/core/obj
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { STATE_CLAIM_LABEL } from "../../cluster/core/objects/persistent-state.ts";
 import { listRetired } from "../../cluster/core/objects/retired-views.ts";
-import { readStringList } from "../../cluster/core/objects/selectors.ts";
 import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { SELECTED_NODE_ANNOTATION } from "../../cluster/core/pair/volume-affinity.ts";
-import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
+import { type Json, readObjects, readText, asStrings } from "../../lib/json-merge.ts";
 import { readVolumeRemoval, REMOVAL_ANNOTATION, type VolumeRemoval } from "../api/volume-removal.ts";
 
 export type VolumeFacts = {
@@ -74,7 +73,7 @@ function isLocalTo(
     // The claim shows the node of an ID after the Node is deleted.
     (isNodeIdLabel(key) && (labels === undefined ? readSelectedNode(claim) === name : labels[key] === value));
   const isPin = (requirement: Json): boolean => {
-    const [key, [value = "", ...others]] = [readText(requirement, "key") ?? "", readStringList(requirement, "values")];
+    const [key, [value = "", ...others]] = [readText(requirement, "key") ?? "", asStrings(requirement["values"])];
     const isShared = nodes.some(({ metadata }) => metadata.name !== name && metadata.labels?.[key] === value);
     return requirement["operator"] === "In" && others.length === 0 && isOwn(key, value) && !isShared;
   };

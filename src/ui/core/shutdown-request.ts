@@ -12,7 +12,7 @@ import type { Node, ObjectHead } from "../../cluster/core/objects/object-views.t
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../lib/age.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
-import { isSameJson, type Json, readPath } from "../../lib/json-merge.ts";
+import { isSameJson, type Json, readObject } from "../../lib/json-merge.ts";
 import { listReplicaViews } from "./content-text.ts";
 import { explainStop, findUnmanaged, offerPower } from "./power-changes.ts";
 import type { WaitStep } from "./requests.ts";
@@ -77,7 +77,7 @@ function warnOfGracePeriods(vms: readonly ProtectedVmView[], options: ShutdownOp
   const running = isForced ? [] : vms.filter((vm) => vm.status?.power?.phase !== "Stopped");
   return [...Map.groupBy(running, ({ metadata }) => metadata.namespace ?? "")].flatMap(([namespace, members]) => {
     const stops = members.map((vm) => {
-      const template = readPath(vm.spec, "virtualMachineTemplate", "spec", "template");
+      const template = readObject(vm.spec, "virtualMachineTemplate", "spec", "template");
       const graceSeconds = readGraceSeconds(vmisByVm.get(formatObjectName(vm)) ?? [template]);
       return { name: vm.metadata.name, order: orderOf(vm), graceSeconds };
     });

@@ -14,7 +14,7 @@ export async function expandGuestFacts(reader: ClusterReader, guest: GuestFacts)
     return guest;
   }
   const expansion = await readExpansion(reader, guest, pinPresets(given, machine?.status));
-  const spec = expansion.tag === "expanded" ? expandSpec(given, expansion.expansion) : given;
+  const spec: Json = expansion.tag === "expanded" ? expandSpec(given, expansion.expansion) : given;
   return machine === undefined
     ? {
         ...guest,

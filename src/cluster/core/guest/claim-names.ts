@@ -4,12 +4,13 @@
  */
 import { listCollidingNames, sideName, sideSuffix } from "../../../api/guest-names.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
-import { readObjects } from "../../../lib/json-merge.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "./guest-source.ts";
 import type { Observed } from "./plan-types.ts";
 import type { GuestIdentity } from "./replica-template.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import type { VmSpec } from "../../../api/kube-types.ts";
+import { asObjects } from "../../../lib/json-merge.ts";
 
 /**
  * Lists the disks whose shortened name is that of an older disk. They are recorded in the notes, because the claim has to retain its
@@ -19,7 +20,8 @@ export function listHashedDisks(
   { protectedVm: { spec }, virtualMachine }: Observed,
   { hashedDisks = [], retired = [], resize }: GuestNotes,
 ): GuestNotes["hashedDisks"] {
-  const declared = readObjects(virtualMachine?.spec ?? spec.virtualMachineTemplate?.spec, "template", "spec", "volumes")
+  const vmSpec: VmSpec | undefined = virtualMachine?.spec ?? spec.virtualMachineTemplate?.spec;
+  const declared = asObjects(vmSpec?.template?.spec?.volumes)
     .filter((volume) => claimNameOf(volume) !== undefined)
     .map(readItemName);
   // The record of a volume that was found without its disk has only the shortened name.

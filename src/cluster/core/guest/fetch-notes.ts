@@ -11,15 +11,15 @@
  * then. So is a CD that a resize attaches (claim-holder.ts). Any other disk that was added since is `blank`, because the primary
  * may have had an empty volume.
  */
-import { readText } from "../../../lib/json-merge.ts";
 import type { DataVolume } from "../objects/cluster-objects.ts";
 import { listFetchedDisks } from "../objects/fetched-disks.ts";
 import { distinctSideName } from "../../../api/guest-names.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
 import { type GuestSource, listClaimVolumes, listWritableVolumes } from "./guest-source.ts";
 import type { PairView } from "./pair-view.ts";
 import type { Observed } from "./plan-types.ts";
 import { listAddedClaims } from "./resized-spec.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 /** Marks a DataVolume that is imported from a URL rather than created empty. */
 export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
@@ -98,5 +98,5 @@ function listReadOnlyClaims(source: GuestSource): readonly string[] {
   const written = listWritableVolumes(source);
   return listClaimVolumes(source)
     .filter((volume) => !written.includes(volume))
-    .flatMap((volume) => readText(volume, "name") ?? []);
+    .flatMap((volume) => asText(volume.name) ?? []);
 }

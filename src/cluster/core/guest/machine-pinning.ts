@@ -1,14 +1,15 @@
 /** The parts of machine pinning (sides/pinned-context.ts) that follow from the notes: identity, description and machine model. */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
+import { mergeJson, readText, asText } from "../../../lib/json-merge.ts";
 import { isFinal, type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
 import { DEFERRED_MARK } from "./deferred-edit.ts";
 import type { GuestSource } from "./guest-source.ts";
 import type { PairView, PairSide } from "./pair-view.ts";
 import { chooseMachine, type MachineChoice, type MachineModel } from "../objects/common-machine.ts";
 import { readOriginalSpec } from "./original-spec.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import { listInstanceInterfaces } from "../../../api/kube-types.ts";
 
 /** An edit that waits for the guest's next start. */
 export type PendingEdit = { readonly source: GuestSource; readonly fields: readonly string[] };
@@ -29,8 +30,8 @@ export function pinRunningMachine(source: GuestSource, running: GuestNotes["runn
     return withDescription(source, undefined);
   }
   const { description, macs, uuid, serial } = running;
-  const interfaces = readObjects(source.spec, "domain", "devices", "interfaces").map((device) =>
-    mergeJson(device, { macAddress: readText(macs, readText(device, "name") ?? "") }),
+  const interfaces = listInstanceInterfaces(source.spec).map((device) =>
+    mergeJson(device, { macAddress: readText(macs, asText(device.name) ?? "") }),
   );
   const devices = interfaces.length === 0 ? undefined : { interfaces };
   return {
@@ -67,16 +68,14 @@ export function chooseNextMachine(
 ): MachineChoice {
   const choose = (type: string | undefined): MachineChoice =>
     chooseMachine(mergeJson(spec, { domain: { machine: { type: type ?? null } } }), first, second);
-  const requested = readText(spec, "domain", "machine", "type");
+  const requested = asText(spec.domain?.machine?.type);
   const type = /[0-9][.][0-9]/.test(requested ?? "") ? requested : (stored.type ?? requested);
   const choice = choose(type);
   if (choice.tag === "chosen" || type !== stored.type) {
     return choice;
   }
   const original = virtualMachine && readOriginalSpec(virtualMachine);
-  return choose(
-    original === undefined ? requested : readText(original, "template", "spec", "domain", "machine", "type"),
-  );
+  return choose(original === undefined ? requested : asText(original.template?.spec?.domain?.machine?.type));
 }
 
 /**

@@ -2,19 +2,12 @@
  * The part of a VMI template that stays fixed while the VM runs. That is its whole spec, including fields of later KubeVirt
  * versions, except for those that concern only the pod.
  */
-import { type EditFallback, parsePin } from "../../../api/pinned-machine.ts";
-import {
-  isJson,
-  isSameJson,
-  type Json,
-  mergeJson,
-  readObject,
-  readObjects,
-  readText,
-} from "../../../lib/json-merge.ts";
+import { type EditFallback, parsePin, type PinnedTemplate } from "../../../api/pinned-machine.ts";
+import { isJson, isSameJson, type Json, mergeJson, asObjects, asObject, asText } from "../../../lib/json-merge.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import { findAnySource, type GuestSource } from "./guest-source.ts";
 import type { Observed } from "./plan-types.ts";
+import type { InstanceSpec, InstanceNetwork, InstanceTemplate } from "../../../api/kube-types.ts";
 
 /** An edit of these applies to the next replica. The chart's policy guest-devices has the same list. */
 const POD_FIELDS = [
@@ -26,7 +19,7 @@ const NETWORK_ANNOTATION = /^k8s\.v1\.cni\.cncf\.io\/networks$|^v1\.multus-cni\.
 /** Those that decide whether a port on a Kube-OVN attachment gets the VM's frames. */
 const FLOODING_ANNOTATION = /\.ovn(\.\w+)?\.kubernetes\.io\/(layer2_forward|port_security)$/;
 /** Inline cloud-init data may hold passwords, and every agent can read a GuestPair. The standby gets a copy of the image. */
-const CLOUD_INIT_KINDS = ["cloudInitNoCloud", "cloudInitConfigDrive"];
+const CLOUD_INIT_KINDS = ["cloudInitNoCloud", "cloudInitConfigDrive"] as const;
 const CLOUD_INIT_FIELDS = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
 /** All annotations of a GuestPair together may have 256 KiB. */
 const TEMPLATE_LENGTH_MAX = 65_536;
@@ -40,10 +33,13 @@ const filterKeys = <T>(object: Readonly<Record<string, T>>, isIncluded: (key: st
 const isPodField = (field: string): boolean => POD_FIELDS.includes(field);
 const isNetworkAnnotation = (name: string): boolean => NETWORK_ANNOTATION.test(name) || FLOODING_ANNOTATION.test(name);
 
-function mapCloudInit(spec: Json, convert: (data: Json, kind: string, name: unknown) => Json): Json {
-  const volumes = readObjects(spec, "volumes").map((volume) => {
+function mapCloudInit(
+  spec: InstanceSpec,
+  convert: (data: Json, kind: (typeof CLOUD_INIT_KINDS)[number], name: unknown) => Json,
+): Json {
+  const volumes = asObjects(spec.volumes).map((volume) => {
     const kind = CLOUD_INIT_KINDS.find((each) => isJson(volume[each]));
-    return kind === undefined ? volume : { ...volume, [kind]: convert(readObject(volume, kind), kind, volume["name"]) };
+    return kind === undefined ? volume : { ...volume, [kind]: convert(asObject(volume[kind]), kind, volume.name) };
   });
   return volumes.length === 0 ? spec : { ...spec, volumes };
 }
@@ -61,10 +57,10 @@ export function extractPinnedTemplate({ annotations, spec }: Template): Json | u
 }
 
 /** Replaces the fixed part of `source`. */
-export function applyPinnedTemplate(source: GuestSource, template: Json): GuestSource {
-  const pinned = mapCloudInit(readObject(template, "spec"), (data, kind, name) => {
-    const current = readObjects(source.spec, "volumes").find((volume) => volume["name"] === name);
-    const all = { ...data, ...filterKeys(readObject(current, kind), (field) => CLOUD_INIT_FIELDS.includes(field)) };
+export function applyPinnedTemplate(source: GuestSource, template: PinnedTemplate): GuestSource {
+  const pinned = mapCloudInit(asObject(template.spec), (data, kind, name) => {
+    const current = asObjects(source.spec.volumes).find((volume) => volume.name === name);
+    const all = { ...data, ...filterKeys(asObject(current?.[kind]), (field) => CLOUD_INIT_FIELDS.includes(field)) };
     // KubeVirt rejects a volume without data, which results if the edit has removed it.
     return Object.keys(all).length === 0 ? { userData: "#cloud-config\n" } : all;
   });
@@ -72,7 +68,7 @@ export function applyPinnedTemplate(source: GuestSource, template: Json): GuestS
     ...source,
     annotations: {
       ...filterKeys(source.annotations, (name) => !isNetworkAnnotation(name)),
-      ...(readObject(template, "annotations") as GuestSource["annotations"]),
+      ...(asObject(template.annotations) as GuestSource["annotations"]),
     },
     spec: { ...pinned, ...filterKeys(source.spec, isPodField) },
   };
@@ -93,12 +89,12 @@ export function applyFallback(source: GuestSource, { pod, template, restoresLabe
   const { annotations, spec } = template === undefined ? source : applyPinnedTemplate(source, template);
   return {
     ...source,
-    labels: restoresLabels === true ? (readObject(pod, "labels") as GuestSource["labels"]) : source.labels,
+    labels: restoresLabels === true ? (asObject(pod.labels) as GuestSource["labels"]) : source.labels,
     annotations: {
       ...filterKeys(annotations, (name) => !isPodAnnotation(name)),
-      ...(readObject(pod, "annotations") as GuestSource["annotations"]),
+      ...(asObject(pod.annotations) as GuestSource["annotations"]),
     },
-    spec: { ...filterKeys(spec, (field) => !isPodField(field)), ...readObject(pod, "spec") },
+    spec: { ...filterKeys(spec, (field) => !isPodField(field)), ...asObject(pod.spec) },
   };
 }
 
@@ -134,21 +130,23 @@ function listDifferences(before: unknown, after: unknown, path: string): readonl
 }
 
 /** Lists the networks of `vmi` that `spec` has under the same name, but with another attachment. */
-export function listOtherNetworks(spec: Json, vmi: Vmi | undefined, namespace: string): readonly Json[] {
-  const attachmentOf = (network: Json): string | undefined =>
-    readText(network, "multus", "networkName")?.replace(/^[^/]+$/, `${namespace}/$&`);
-  return readObjects(vmi?.spec, "networks").filter((network) =>
-    readObjects(spec, "networks").some(
-      (each) => each["name"] === network["name"] && attachmentOf(each) !== attachmentOf(network),
-    ),
+export function listOtherNetworks(
+  spec: InstanceSpec,
+  vmi: Vmi | undefined,
+  namespace: string,
+): readonly InstanceNetwork[] {
+  const attachmentOf = (network: InstanceNetwork): string | undefined =>
+    asText(network.multus?.networkName)?.replace(/^[^/]+$/, `${namespace}/$&`);
+  return asObjects(vmi?.spec?.networks).filter((network) =>
+    asObjects(spec.networks).some((each) => each.name === network.name && attachmentOf(each) !== attachmentOf(network)),
   );
 }
 
 /** Corrects a template that was edited between the creation of the primary's VMI and the moment in which it was stored. */
-export function adoptRunningNetworks(template: Json, vmi: Vmi | undefined, namespace: string): Json {
-  const others = listOtherNetworks(readObject(template, "spec"), vmi, namespace);
-  const networks = readObjects(template, "spec", "networks").map(
-    (network) => others.find(({ name }) => name === network["name"]) ?? network,
+export function adoptRunningNetworks(template: InstanceTemplate, vmi: Vmi | undefined, namespace: string): Json {
+  const others = listOtherNetworks(asObject(template.spec), vmi, namespace);
+  const networks = asObjects(template.spec?.networks).map(
+    (network) => others.find(({ name }) => name === network.name) ?? network,
   );
   return others.length === 0 ? template : mergeJson(template, { spec: { networks } });
 }

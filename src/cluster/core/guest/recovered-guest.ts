@@ -9,7 +9,7 @@
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { VM_MANIFEST_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
-import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { isJson, type Json, mergeJson, asText, asObjects, asObject } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isSecretName } from "../../../lib/secret-names.ts";
 import { readMemorySize, readSockets } from "../objects/guest-size.ts";
@@ -20,6 +20,15 @@ import { encodeFirmware, type GuestIdentity, macAddressOf } from "./replica-temp
 import { SOURCE_PROTECTION_ANNOTATION } from "../../../api/vault-vms.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { expandSpec } from "../objects/spec-expansion.ts";
+import {
+  listInstanceInterfaces,
+  listInstanceDisks,
+  type VmSpec,
+  type DataVolumeTemplate,
+  type InstanceSpec,
+  type InstanceInterface,
+  type InstanceVolume,
+} from "../../../api/kube-types.ts";
 
 type GuestDescription = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
 type Machine = GuestDescription["machine"];
@@ -56,28 +65,28 @@ function encodeProtection(spec: ProtectedVmSpec | undefined): Json {
 
 function encodeMachine(source: GuestSource, { uid }: GuestIdentity): Machine {
   const { spec } = source;
-  const count = (part: string): number => Math.max(1, Number(readPath(spec, "domain", "cpu", part) ?? 1));
-  const machineType = readText(spec, "domain", "machine", "type") ?? "q35";
+  const count = (part: "cores" | "threads"): number => Math.max(1, Number(spec.domain?.cpu?.[part] ?? 1));
+  const machineType = asText(spec.domain?.machine?.type) ?? "q35";
   return {
     processors: readSockets(spec) * count("cores") * count("threads"),
     memoryMiB: Math.max(1, Math.ceil((parseQuantity(readMemorySize(spec) ?? "") ?? 0) / MIB)),
-    firmware: isJson(readPath(spec, "domain", "firmware", "bootloader", "efi")) ? "UEFI" : "BIOS",
+    firmware: isJson(spec.domain?.firmware?.bootloader?.efi) ? "UEFI" : "BIOS",
     chipset: machineType.includes("q35") ? "q35" : "pc",
     disks: listDisks(source),
-    nics: readObjects(spec, "domain", "devices", "interfaces").map((device) => ({
+    nics: listInstanceInterfaces(spec).map((device) => ({
       mac: macAddressOf(device, uid),
-      model: chooseModel(readText(device, "model")),
+      model: chooseModel(asText(device.model)),
     })),
   };
 }
 
 /** Lists the disks that are in the recovery points, the boot disk first. */
 function listDisks(source: GuestSource): Machine["disks"] {
-  const disks = readObjects(source.spec, "domain", "devices", "disks");
+  const disks = listInstanceDisks(source.spec);
   const copied = listReplicatedDisks(source).map(({ name }) => {
-    const disk = disks.find((each) => readText(each, "name") === name) ?? {};
-    const bus = readText(disk, "disk", "bus") ?? readText(disk, "cdrom", "bus");
-    return { id: name, bus: chooseBus(bus), order: Number(disk["bootOrder"] ?? Infinity) };
+    const disk = disks.find((each) => asText(each.name) === name) ?? {};
+    const bus = asText(disk.disk?.bus) ?? asText(disk.cdrom?.bus);
+    return { id: name, bus: chooseBus(bus), order: Number(disk.bootOrder ?? Infinity) };
   });
   return copied
     .toSorted((one, other) => (one.order === other.order ? 0 : one.order - other.order))
@@ -99,14 +108,14 @@ function chooseModel(model = "virtio"): Machine["nics"][number]["model"] {
  */
 function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
   const { virtualMachine } = source;
-  const original =
+  const original: VmSpec =
     virtualMachine === undefined
       ? {
           dataVolumeTemplates: source.dataVolumeTemplates,
           template: { metadata: { labels: source.labels, annotations: source.annotations }, spec: source.spec },
         }
       : expandSpec(readOriginalSpec(virtualMachine), source.expansion);
-  const volumes = readObjects(original, "dataVolumeTemplates").map(encodeEmptyVolume);
+  const volumes = asObjects(original.dataVolumeTemplates).map(encodeEmptyVolume);
   const { labels = {} } = virtualMachine?.metadata ?? {};
   return {
     apiVersion: "kubevirt.io/v1",
@@ -121,20 +130,20 @@ function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
       ...(volumes.length === 0 ? {} : { dataVolumeTemplates: volumes }),
       template: {
         metadata: {
-          labels: sanitizeMetadata(readObject(original, "template", "metadata", "labels")),
-          annotations: sanitizeMetadata(readObject(original, "template", "metadata", "annotations")),
+          labels: sanitizeMetadata(asObject(original.template?.metadata?.labels)),
+          annotations: sanitizeMetadata(asObject(original.template?.metadata?.annotations)),
         },
-        spec: encodeInstanceSpec(source, readObject(original, "template", "spec"), identity),
+        spec: encodeInstanceSpec(source, asObject(original.template?.spec), identity),
       },
     },
   };
 }
 
 /** The volume's source is left out, because it may be a URL with a password. */
-function encodeEmptyVolume(template: Json): Json {
-  const { storage, pvc } = readObject(template, "spec");
+function encodeEmptyVolume(template: DataVolumeTemplate): Json {
+  const { storage, pvc } = asObject(template.spec);
   return {
-    metadata: { name: readText(template, "metadata", "name") },
+    metadata: { name: asText(template.metadata?.name) },
     spec: { source: { blank: {} }, ...(isJson(storage) ? { storage } : {}), ...(isJson(pvc) ? { pvc } : {}) },
   };
 }
@@ -146,27 +155,27 @@ const sanitizeMetadata = (entries: Json): Json =>
   Object.fromEntries(Object.entries(entries).filter(([name]) => !EXCLUDED_PREFIXES.test(name) && !isSecretName(name)));
 
 /** Encodes the instance's spec with the addresses and the UUID that the guest has at this site. */
-function encodeInstanceSpec(source: GuestSource, original: Json, { uid }: GuestIdentity): Json {
+function encodeInstanceSpec(source: GuestSource, original: InstanceSpec, { uid }: GuestIdentity): Json {
   const spec = applyKubevirtDefaults(original);
-  const interfaces = readObjects(spec, "domain", "devices", "interfaces").map((device) => ({
+  const interfaces = listInstanceInterfaces(spec).map((device) => ({
     ...device,
     macAddress: macAddressOf(findInterface(source, device), uid),
   }));
   return mergeJson(spec, {
     domain: { firmware: encodeFirmware(source, uid), devices: { interfaces } },
-    volumes: readObjects(spec, "volumes").map(dropUserData),
+    volumes: asObjects(spec.volumes).map(dropUserData),
   });
 }
 
 /** Finds the interface as the guest has it now: an adopted VirtualMachine got its addresses at its adoption. */
-const findInterface = ({ spec }: GuestSource, device: Json): Json =>
-  readObjects(spec, "domain", "devices", "interfaces").find(({ name }) => name === device["name"]) ?? device;
+const findInterface = ({ spec }: GuestSource, device: InstanceInterface): InstanceInterface =>
+  listInstanceInterfaces(spec).find(({ name }) => name === device.name) ?? device;
 
 const USER_DATA = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
 
 /** User data often contains passwords, and the guest is already provisioned. KubeVirt requires a non-empty value. */
-function dropUserData(volume: Json): Json {
-  const changed = ["cloudInitNoCloud", "cloudInitConfigDrive"].flatMap((kind) => {
+function dropUserData(volume: InstanceVolume): Json {
+  const changed = (["cloudInitNoCloud", "cloudInitConfigDrive"] as const).flatMap((kind) => {
     const given = volume[kind];
     if (!isJson(given)) {
       return [];

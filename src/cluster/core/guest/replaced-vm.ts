@@ -4,12 +4,12 @@
  */
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import type { ClusterObject } from "../objects/cluster-objects.ts";
+import type { ClusterObject, VirtualMachine } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import type { Observed } from "./plan-types.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
-import { readText } from "../../../lib/json-merge.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 /** ProtectedVM annotation with the UID of the one VirtualMachine that may replace the adopted one. */
 const OVERWRITE_ANNOTATION = "twinrun.dev/overwrite-virtual-machine";
@@ -29,8 +29,8 @@ export function isVmReplaced(observed: Observed): boolean {
   return isReplaced && protectedVm.metadata.annotations?.[OVERWRITE_ANNOTATION] !== uid;
 }
 
-export const readAdoptingGuest = (virtualMachine: ClusterObject | undefined): string | undefined =>
-  readText(virtualMachine?.spec, "template", "metadata", "annotations", vmiAnnotations.guest);
+export const readAdoptingGuest = (virtualMachine: Pick<VirtualMachine, "spec"> | undefined): string | undefined =>
+  asText(virtualMachine?.spec?.template?.metadata?.annotations?.[vmiAnnotations.guest]);
 
 const createdAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata.creationTimestamp ?? "");
 

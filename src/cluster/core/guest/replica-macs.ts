@@ -9,9 +9,10 @@ import { formatMacTranslations, type MacTranslation } from "../../../api/mac-tra
 import { listAttachedInterfaces } from "../../../api/network-attachments.ts";
 import { isFlooded } from "../../../api/ovn-networks.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
+import { mergeJson, asText } from "../../../lib/json-merge.ts";
 import { sha256 } from "../../../lib/sha.ts";
 import type { GuestSource } from "./guest-source.ts";
+import { listInstanceInterfaces } from "../../../api/kube-types.ts";
 
 export type TranslationPlan = {
   /** The `NAMESPACE/NAME` of each NetworkAttachmentDefinition with an address per replica. */
@@ -31,9 +32,9 @@ export function translateInstance(instance: Instance, plan: TranslationPlan | un
   if (translations.length === 0) {
     return { ...instance, annotations: others };
   }
-  const interfaces = readObjects(instance.spec, "domain", "devices", "interfaces").map((device) =>
+  const interfaces = listInstanceInterfaces(instance.spec).map((device) =>
     mergeJson(device, {
-      macAddress: translations.find(({ name, port, guest }) => name === device["name"] && port !== guest)?.port,
+      macAddress: translations.find(({ name, port, guest }) => name === device.name && port !== guest)?.port,
     }),
   );
   return {
@@ -51,7 +52,7 @@ function listTranslations(
   const origin = replicas.find(({ isOrigin }) => isOrigin)?.suffix;
   const peer = replicas.find((each) => each.suffix !== suffix)?.suffix ?? "";
   return listAttachedInterfaces(spec, namespace).flatMap(({ name, device, key, provider }) => {
-    const [guest] = normalizeMacAddresses([readText(device, "macAddress")]);
+    const [guest] = normalizeMacAddresses([asText(device.macAddress)]);
     if (guest === undefined || !networks.includes(key)) {
       return [];
     }

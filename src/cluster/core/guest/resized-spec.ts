@@ -11,9 +11,9 @@ import {
   type Json,
   mergeJson,
   readObject,
-  readObjects,
   readPath,
   parseJsonObject,
+  asObject,
 } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
@@ -23,6 +23,7 @@ import { DEFERRED_ANNOTATION } from "./deferred-edit.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "./original-spec.ts";
 import type { Action, Observed } from "./plan-types.ts";
 import type { GuestNotes } from "../../../api/notes-schema.ts";
+import { type VmSpec, type InstanceInterface, listInstanceInterfaces } from "../../../api/kube-types.ts";
 
 /**
  * On a VirtualMachine, as JSON: the applied hardware as `overrides`, the `parts` that it changes, the patch `undo` of its original
@@ -54,7 +55,7 @@ type SpecOwner = {
 };
 
 /** The spec as its owner wrote it, with only this hardware applied. */
-export function buildResizedSpec({ protectedVm, virtualMachine }: SpecOwner, hardware: HardwareSpec = {}): Json {
+export function buildResizedSpec({ protectedVm, virtualMachine }: SpecOwner, hardware: HardwareSpec = {}): VmSpec {
   const template = protectedVm.spec.virtualMachineTemplate?.spec;
   if (template !== undefined || virtualMachine === undefined) {
     return applyHardware(template ?? {}, hardware, { name: protectedVm.metadata.name, isTemplate: true });
@@ -77,16 +78,16 @@ export function planVmRewrite(observed: Observed, hardware: HardwareSpec = {}): 
   // After live protection, only the adopted spec has the identity that the guest knows.
   const current = Object.fromEntries(listInterfaces(spec).map(({ name, macAddress }) => [String(name), macAddress]));
   const macs = mergeJson(readObject(readResizeRecord(vm), "macs"), current);
-  const interfaces = listInterfaces(original).map((nic) => mergeJson(nic, { macAddress: macs[String(nic["name"])] }));
-  const { firmware } = readObject(spec, "template", "spec", "domain");
+  const interfaces = listInterfaces(original).map((nic) => mergeJson(nic, { macAddress: macs[String(nic.name)] }));
+  const { firmware } = asObject(spec.template?.spec?.domain);
   // A VMI that `virtctl start` creates in the meantime must not boot.
   const instance = mergeJson(readInstanceSpec(original), {
     startStrategy: "Paused",
     livenessProbe: null,
     domain: { firmware, devices: { interfaces } },
   });
-  const template = { ...readObject(spec, "template"), spec: instance };
-  const adopted = { ...original, template, running: spec["running"], runStrategy: spec["runStrategy"] };
+  const template = { ...asObject(spec.template), spec: instance };
+  const adopted = { ...original, template, running: spec.running, runStrategy: spec.runStrategy };
   const { runStrategy } = parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]);
   const annotations = {
     [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(adopted, original), runStrategy }),
@@ -129,7 +130,7 @@ export function restoreAppliedHardware(observed: Observed): Json | undefined {
     : undefined;
 }
 
-const readResources = (vmSpec: Json): Json => readObject(vmSpec, "template", "spec", "domain", "resources");
+const readResources = (vmSpec: VmSpec): Json => asObject(vmSpec.template?.spec?.domain?.resources);
 
 /** Returns the requests and limits of `current`. Those that are as in `base` become as in `resized`; others are the owner's edits. */
 function restoreResources(current: Json, base: Json, resized: Json): Json {
@@ -142,8 +143,8 @@ function restoreResources(current: Json, base: Json, resized: Json): Json {
   return restore(readResources(current), []) as Json;
 }
 
-const listInterfaces = (vmSpec: Json): readonly Json[] =>
-  readObjects(readInstanceSpec(vmSpec), "domain", "devices", "interfaces");
+const listInterfaces = (vmSpec: VmSpec): readonly InstanceInterface[] =>
+  listInstanceInterfaces(readInstanceSpec(vmSpec));
 
 export type AttachedClaim = { readonly disk: string; readonly claim: string; readonly isCdrom: boolean };
 

@@ -3,12 +3,14 @@
  * depend on them. The notes store them, because a reapplied manifest removes them from the template.
  */
 import { macOf } from "../../../api/guest-names.ts";
-import { type Json, mergeJson, readObjects, readText, parseJsonObject } from "../../../lib/json-merge.ts";
+import { type Json, mergeJson, readText, parseJsonObject, asText } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
-import { type GuestNotes, parseNotes } from "../objects/guest-notes.ts";
+import { parseNotes } from "../objects/guest-notes.ts";
 import type { Observed } from "./plan-types.ts";
+import { type InstanceSpec, listInstanceInterfaces } from "../../../api/kube-types.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
-type Source = { readonly spec: Json; readonly virtualMachine: VirtualMachine | undefined };
+type Source = { readonly spec: InstanceSpec; readonly virtualMachine: VirtualMachine | undefined };
 
 /** Harvester stores the addresses here by interface, also while the VM is stopped, and adds them only to the VM's own VMI. */
 const HARVESTER_ANNOTATION = "harvesterhci.io/mac-address";
@@ -17,14 +19,12 @@ const HARVESTER_ANNOTATION = "harvesterhci.io/mac-address";
 const isUsable = (mac: string | undefined): boolean =>
   mac !== undefined && /^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/i.test(mac) && !/^0[02](:00){5}$/.test(mac);
 
-const listInterfaces = (spec: Json): readonly Json[] => readObjects(spec, "domain", "devices", "interfaces");
-
 /** Returns the source's spec, with the known address of each interface that names none. */
 export function retainMacs(observed: Observed, { spec, virtualMachine }: Source): Json {
   const known = virtualMachine === undefined ? [] : listKnownMacs(observed, virtualMachine);
-  const interfaces = listInterfaces(spec).map((device) => {
-    const found = known.map((macs) => readText(macs, readText(device, "name") ?? "")).find(isUsable);
-    return mergeJson(device, { macAddress: readText(device, "macAddress") ?? found });
+  const interfaces = listInstanceInterfaces(spec).map((device) => {
+    const found = known.map((macs) => readText(macs, asText(device.name) ?? "")).find(isUsable);
+    return mergeJson(device, { macAddress: asText(device.macAddress) ?? found });
   });
   return interfaces.length === 0 ? spec : mergeJson(spec, { domain: { devices: { interfaces } } });
 }
@@ -39,8 +39,8 @@ function listKnownMacs({ pair, findVmi }: Observed, { metadata }: VirtualMachine
 
 /** Addresses that derive from `uid`, the VM's id, need no note. */
 export function planMacsNote({ spec, virtualMachine }: Source, uid: string): GuestNotes["macs"] {
-  const entries = listInterfaces(spec).flatMap((device) => {
-    const [name = "", mac] = [readText(device, "name"), readText(device, "macAddress")];
+  const entries = listInstanceInterfaces(spec).flatMap((device) => {
+    const [name = "", mac] = [asText(device.name), asText(device.macAddress)];
     return mac === undefined || mac === macOf(uid, name) ? [] : [[name, mac] as const];
   });
   return virtualMachine === undefined || entries.length === 0 ? undefined : Object.fromEntries(entries);

@@ -1,13 +1,14 @@
 /** The runStrategy of an adopted VirtualMachine, which its owner's GitOps tool may set back at any time. */
-import { type Json, readText, parseJsonObject } from "../../../lib/json-merge.ts";
+import { readText, parseJsonObject, asText } from "../../../lib/json-merge.ts";
 import { ORIGINAL_ANNOTATION } from "./original-spec.ts";
 import type { PairView } from "./pair-view.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
+import type { VmSpec } from "../../../api/kube-types.ts";
 
-export const readRunStrategy = (spec: Json | undefined): string =>
-  readText(spec, "runStrategy") ?? (spec?.["running"] === true ? "Always" : "Halted");
+export const readRunStrategy = (spec: VmSpec | undefined): string =>
+  asText(spec?.runStrategy) ?? (spec?.running === true ? "Always" : "Halted");
 
-export const restartsAutomatically = (spec: Json | undefined): boolean =>
+export const restartsAutomatically = (spec: VmSpec | undefined): boolean =>
   ["Always", "RerunOnFailure"].includes(readRunStrategy(spec));
 
 /**

@@ -4,10 +4,11 @@ import { ALLOW_NETWORK_LOSS_ANNOTATION, type FindAttachment } from "../../../api
 import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { classifyOvn } from "../../../api/ovn-networks.ts";
 import { parsePin } from "../../../api/pinned-machine.ts";
-import { type Json, readObject } from "../../../lib/json-merge.ts";
+import { type Json, asObject } from "../../../lib/json-merge.ts";
 import { type Pod, VERSION_LABEL } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import type { PairView } from "./pair-view.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
 
 export type TranslationInput = {
   readonly protectedVm: { readonly metadata: Pick<ObjectMeta, "namespace" | "annotations"> };
@@ -21,7 +22,7 @@ export type TranslationInput = {
  */
 export function decideTranslatedNetworks(
   { protectedVm: { metadata }, findAttachment }: TranslationInput,
-  spec: Json,
+  spec: InstanceSpec,
   view?: Pick<PairView, "pair" | "notes">,
 ): readonly string[] | undefined {
   const listKeys = (each: Json): readonly string[] =>
@@ -56,5 +57,5 @@ export function findOldAgentBlocker(
 
 function readPreviousSpec({ pair }: Pick<PairView, "pair">): Json | undefined {
   const { template } = parsePin(pair.metadata.annotations);
-  return template && readObject(template, "spec");
+  return template && asObject(template.spec);
 }

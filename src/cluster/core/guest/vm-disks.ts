@@ -5,7 +5,6 @@
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { parsePin } from "../../../api/pinned-machine.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
 import { parseNotes, readHeldClaims } from "../objects/guest-notes.ts";
 import type { PairLike } from "../objects/pair-summary.ts";
@@ -13,6 +12,8 @@ import { readItemName } from "../objects/vm-hardware.ts";
 import type { ProtectedVmView } from "../objects/vm-views.ts";
 import { claimNameOf, listClaimVolumes, listWritableVolumes, readGuestSource } from "./guest-source.ts";
 import { buildResizedSpec } from "./resized-spec.ts";
+import type { VmSpec } from "../../../api/kube-types.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 export type VmDisk = {
   readonly name: string;
@@ -71,16 +72,15 @@ const isSameDisk =
     other.name === name && other.claim === claim;
 
 /** The disks with which the VM was started, whatever its spec names by now. Undefined for a VM that is stopped. */
-function listRunningDisks(pair: PairLike | undefined, vmSpec: Json): readonly SpecDisk[] | undefined {
+function listRunningDisks(pair: PairLike | undefined, vmSpec: VmSpec): readonly SpecDisk[] | undefined {
   const { template, hasRun } = parsePin(pair?.metadata.annotations);
   return template !== undefined && hasRun === true ? listSpecDisks({ ...vmSpec, template }) : undefined;
 }
 
-/** `vmSpec` is that of a VirtualMachine, or of a template of one. */
-export function listSpecDisks(vmSpec: unknown): readonly SpecDisk[] {
+export function listSpecDisks(vmSpec: VmSpec | undefined): readonly SpecDisk[] {
   const source = readGuestSource(vmSpec, undefined);
   const writable = listWritableVolumes(source);
-  const generated = source.dataVolumeTemplates.map((each) => readText(each, "metadata", "name"));
+  const generated = source.dataVolumeTemplates.map((each) => asText(each.metadata?.name));
   return listClaimVolumes(source).map((volume) => ({
     name: readItemName(volume),
     claim: claimNameOf(volume) ?? "",

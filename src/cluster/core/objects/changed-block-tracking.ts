@@ -4,20 +4,31 @@
  *
  * https://github.com/kubevirt/kubevirt/blob/main/pkg/storage/cbt/cbt.go
  */
+import type { V1VirtualMachine } from "@kubevirt-ui-ext/kubevirt-api/kubevirt";
 import type { GuestBlocker } from "../../../api/guest-blockers.ts";
-import { isJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { isJson, asObjects, asObject, asText } from "../../../lib/json-merge.ts";
 import type { Labels } from "./placement-rule.ts";
-import { formatSelector, matchesLabelSelector, readStringList } from "./selectors.ts";
+import { formatSelector, matchesLabelSelector } from "./selectors.ts";
+import type { KubeVirt } from "./object-views.ts";
+import type { Unchecked } from "../../../api/kube-types.ts";
 
 /** Either may be unreadable, which leaves the VirtualMachine's status. */
-export type TrackingSettings = { readonly kubevirt?: unknown; readonly namespaceLabels?: Labels | undefined };
+export type TrackingSettings = {
+  readonly kubevirt?: Pick<KubeVirt, "spec"> | undefined;
+  readonly namespaceLabels?: Labels | undefined;
+};
+
+type TrackedVm = Unchecked<V1VirtualMachine> | undefined;
 
 const SELECTORS = "changedBlockTrackingLabelSelectors";
-const TRACKED_VOLUMES = ["persistentVolumeClaim", "dataVolume", "hostDisk"];
+const TRACKED_VOLUMES = ["persistentVolumeClaim", "dataVolume", "hostDisk"] as const;
 const ACTIVE_STATES = ["Initializing", "Enabled", "PendingRestart"];
 
-export function listChangedBlockBlockers(virtualMachine: unknown, settings: TrackingSettings): readonly GuestBlocker[] {
-  const volumes = readObjects(virtualMachine, "spec", "template", "spec", "volumes");
+export function listChangedBlockBlockers(
+  virtualMachine: TrackedVm,
+  settings: TrackingSettings,
+): readonly GuestBlocker[] {
+  const volumes = asObjects(virtualMachine?.spec?.template?.spec?.volumes);
   const isAffected = volumes.some((volume) => TRACKED_VOLUMES.some((kind) => isJson(volume[kind])));
   const cause = isAffected ? findCause(virtualMachine, settings) : undefined;
   if (cause === undefined) {
@@ -36,16 +47,15 @@ export function listChangedBlockBlockers(virtualMachine: unknown, settings: Trac
   ];
 }
 
-function findCause(virtualMachine: unknown, { kubevirt, namespaceLabels }: TrackingSettings): string | undefined {
-  const configuration = readObject(kubevirt, "spec", "configuration");
-  const gates = readObject(configuration, "developerConfiguration");
-  const isGateOn = readStringList(gates, "featureGates").includes("IncrementalBackup");
+function findCause(virtualMachine: TrackedVm, { kubevirt, namespaceLabels }: TrackingSettings): string | undefined {
+  const configuration = kubevirt?.spec?.configuration;
+  const isGateOn = configuration?.developerConfiguration?.featureGates?.includes("IncrementalBackup") === true;
   const candidates = [
-    ["virtualMachineLabelSelector", readObject(virtualMachine, "metadata", "labels") as Labels],
+    ["virtualMachineLabelSelector", asObject(virtualMachine?.metadata?.labels) as Labels],
     ["namespaceLabelSelector", namespaceLabels],
   ] as const;
   const [match] = candidates.flatMap(([name, labels]) => {
-    const selector = readPath(configuration, SELECTORS, name);
+    const selector = configuration?.[SELECTORS]?.[name];
     return labels !== undefined && matchesLabelSelector(labels, selector)
       ? [`${name} ${formatSelector(selector)}`]
       : [];
@@ -53,7 +63,7 @@ function findCause(virtualMachine: unknown, { kubevirt, namespaceLabels }: Track
   if (isGateOn && match !== undefined) {
     return `it matches ${match}`;
   }
-  const state = readText(virtualMachine, "status", "changedBlockTracking", "state") ?? "";
+  const state = asText(virtualMachine?.status?.changedBlockTracking?.state) ?? "";
   // KubeVirt does not update the status of its VMs when the feature gate is enabled.
   const isActive = ACTIVE_STATES.includes(state) || (isGateOn && state === "IncrementalBackupFeatureGateDisabled");
   return isActive ? `status.changedBlockTracking.state is ${state}` : undefined;

@@ -1,14 +1,28 @@
 /**
- * Types for the fields that the operator reads from Kubernetes, KubeVirt and CDI objects. Fields that a server may omit
- * are optional.
+ * The fields that the operator reads from Kubernetes, KubeVirt and CDI objects, selected from their published types.
  *
  * The operator caches only these fields (cache-transforms.ts fails to compile if it misses one), so a planner that
  * needs another field must declare it here first.
  */
+import type { V1ContainerState } from "@kubernetes/client-node/dist/gen/models/V1ContainerState.js";
+import type { V1ContainerStateTerminated } from "@kubernetes/client-node/dist/gen/models/V1ContainerStateTerminated.js";
+import type { V1ContainerStatus } from "@kubernetes/client-node/dist/gen/models/V1ContainerStatus.js";
+import type { V1NodeCondition } from "@kubernetes/client-node/dist/gen/models/V1NodeCondition.js";
+import type { V1NodeSpec } from "@kubernetes/client-node/dist/gen/models/V1NodeSpec.js";
+import type { V1NodeStatus } from "@kubernetes/client-node/dist/gen/models/V1NodeStatus.js";
+import type { V1PersistentVolumeClaimSpec } from "@kubernetes/client-node/dist/gen/models/V1PersistentVolumeClaimSpec.js";
+import type { V1PersistentVolumeClaimStatus } from "@kubernetes/client-node/dist/gen/models/V1PersistentVolumeClaimStatus.js";
+import type { V1PersistentVolumeSpec } from "@kubernetes/client-node/dist/gen/models/V1PersistentVolumeSpec.js";
+import type { V1PodStatus } from "@kubernetes/client-node/dist/gen/models/V1PodStatus.js";
+import type { V1StorageClass } from "@kubernetes/client-node/dist/gen/models/V1StorageClass.js";
+import type { V1Taint } from "@kubernetes/client-node/dist/gen/models/V1Taint.js";
+import type { V1beta1DataVolumeStatus } from "@kubevirt-ui-ext/kubevirt-api/containerized-data-importer";
+import type * as kubevirt from "@kubevirt-ui-ext/kubevirt-api/kubevirt";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { ObjectMeta } from "../../../api/object-meta.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import type { InstanceSummary } from "./instance-summary.ts";
+import type { Validated, VmSpec, InstanceSpec } from "../../../api/kube-types.ts";
 
 export type ClusterObject = {
   readonly apiVersion: string;
@@ -20,90 +34,52 @@ export type ClusterObject = {
 /** An object without its spec. */
 type ObjectHead = Omit<ClusterObject, "spec">;
 
-/** The caches keep only the condition Ready of nodes and pods, and the problems of nodes (node-problems.ts). */
-type ReadyCondition = {
-  readonly type: string;
-  readonly status: string;
-  readonly lastTransitionTime?: string | null | undefined;
-  /** Cached only as far as it reports a node's shutdown. */
-  readonly message?: string | undefined;
+/** The caches keep only Ready and the problems of nodes (node-problems.ts), and a message only if it reports a node's shutdown. */
+type Conditions = {
+  readonly conditions?:
+    readonly Validated<V1NodeCondition, "type" | "status" | "lastTransitionTime" | "message">[] | undefined;
 };
 
-export type Taint = { readonly key: string; readonly value?: string | undefined; readonly effect: string };
+export type Taint = Validated<V1Taint, "key" | "value" | "effect">;
 
 export type ClusterNode = ObjectHead & {
-  readonly spec?:
-    { readonly unschedulable?: boolean | undefined; readonly taints?: readonly Taint[] | undefined } | undefined;
-  readonly status?: {
-    readonly conditions?: readonly ReadyCondition[] | undefined;
-    readonly addresses?: readonly { readonly type: string; readonly address: string }[] | undefined;
-    readonly allocatable?: Readonly<Record<string, string>> | undefined;
-    readonly nodeInfo?: { readonly bootID?: string | undefined } | undefined;
-  };
+  readonly spec?: Validated<V1NodeSpec, "unschedulable" | "taints"> | undefined;
+  readonly status?: Conditions &
+    Validated<V1NodeStatus, "addresses" | "allocatable"> & {
+      readonly nodeInfo?: { readonly bootID?: string | undefined } | undefined;
+    };
 };
 
 export type Pod = ObjectHead & {
   readonly spec?: { readonly nodeName?: string | undefined } | undefined;
-  readonly status?: {
-    readonly conditions?: readonly ReadyCondition[] | undefined;
+  readonly status?: Conditions & {
     readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
-    readonly containerStatuses?:
-      | readonly {
-          /** True once its startup probe has succeeded. */
-          readonly started?: boolean | undefined;
-          readonly state?: { readonly running?: { readonly startedAt?: string } | undefined } | undefined;
-        }[]
-      | undefined;
+    readonly containerStatuses?: readonly Validated<V1ContainerStatus, "started" | "state">[] | undefined;
   };
 };
 
-export type ContainerStatus = {
-  readonly name: string;
-  readonly state?:
-    | {
-        readonly waiting?: { readonly reason?: string | undefined; readonly message?: string | undefined } | undefined;
-        readonly terminated?:
-          | {
-              readonly exitCode: number;
-              readonly reason?: string | undefined;
-              readonly message?: string | undefined;
-              readonly finishedAt?: string | null | undefined;
-            }
-          | undefined;
-      }
-    | undefined;
-};
+type Termination = Validated<V1ContainerStateTerminated, "exitCode" | "reason" | "message" | "finishedAt">;
+type ContainerState = Validated<V1ContainerState, "waiting"> & { readonly terminated?: Termination | undefined };
+export type ContainerStatus = { readonly name: string; readonly state?: ContainerState | undefined };
 
 /** The pod that KubeVirt runs an instance in. It has the labels of the instance. */
 export type LauncherPod = ObjectHead & {
   /** The kubelet's latest event about the pod's sandbox or volumes. */
   readonly warning?: string | undefined;
-  readonly status?: {
-    readonly podIP?: string | undefined;
+  readonly status?: Validated<V1PodStatus, "podIP" | "reason" | "message"> & {
     readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
     readonly containerStatuses?: readonly ContainerStatus[] | undefined;
-    readonly reason?: string | undefined;
-    readonly message?: string | undefined;
   };
 };
 
-/** Cached in full, except for the status. */
+/** Cached in full, except for the status. Of the conditions, only RestartRequired and Failure are kept. */
 export type VirtualMachine = ClusterObject & {
-  readonly status?: {
-    /** The generation that KubeVirt has read last, while the VirtualMachine had an instance. */
-    readonly desiredGeneration?: number | undefined;
-    /** The strategy that KubeVirt has read last. */
-    readonly runStrategy?: string | undefined;
-    /** Pending requests of virtctl. */
-    readonly stateChangeRequests?:
-      readonly { readonly action: string; readonly uid?: string | undefined }[] | undefined;
-    /** The revisions of its instance type and preference. */
-    readonly instancetypeRef?: Json | undefined;
-    readonly preferenceRef?: Json | undefined;
+  readonly spec?: VmSpec | undefined;
+  readonly status?: Validated<
+    kubevirt.V1VirtualMachineStatus,
+    "desiredGeneration" | "runStrategy" | "stateChangeRequests" | "instancetypeRef" | "preferenceRef" | "conditions"
+  > & {
     readonly changedBlockTracking?: { readonly state?: string | undefined } | undefined;
-    /** Only RestartRequired and Failure are kept. */
-    readonly conditions?:
-      readonly { readonly type: string; readonly status: string; readonly message?: string | undefined }[] | undefined;
   };
 };
 
@@ -117,66 +93,50 @@ export type VmiCondition = {
   readonly lastTransitionTime?: string | null | undefined;
 };
 
-export type VmiInterface = {
-  /** The name of the network; absent for an interface that only the guest knows. */
-  readonly name?: string | undefined;
-  readonly ipAddress?: string | undefined;
-  /** The source of this information, such as `domain, guest-agent`. */
-  readonly infoSource?: string | undefined;
-};
+/** An interface that only the guest knows has no name. */
+export type VmiInterface = Validated<
+  kubevirt.V1VirtualMachineInstanceNetworkInterface,
+  "name" | "ipAddress" | "infoSource"
+>;
 
 export type Vmi = ObjectHead & {
   /** Set only for a VMI that is not a side of a guest. */
   readonly outline?: InstanceSummary | undefined;
   /** The guest's memory; cached only for protected guests. */
   readonly memoryBytes?: number | undefined;
-  /** Only networks, volumes on claims, tolerations and the grace period are cached, and only for protected guests. */
-  readonly spec?: Json | undefined;
-  readonly status?: {
+  /** Cached only for protected guests, and of the volumes only those on claims. */
+  readonly spec?:
+    | Pick<InstanceSpec, "hostname" | "networks" | "volumes" | "tolerations" | "terminationGracePeriodSeconds">
+    | undefined;
+  readonly status?: Validated<
+    kubevirt.V1VirtualMachineInstanceStatus,
+    | "phase"
+    | "nodeName"
+    | "activePods"
+    | "evacuationNodeName"
+    | "launcherContainerImageVersion"
+    | "fsFreezeStatus"
+    | "topologyHints"
+  > & {
     /** Cached only for protected guests, and only with an address that can be probed. */
     readonly interfaces?: readonly VmiInterface[] | undefined;
-    readonly phase?: string | undefined;
-    readonly nodeName?: string | undefined;
-    /** The node of each pod that the instance owns, by the pod's uid; empty until the pod is scheduled. */
-    readonly activePods?: Readonly<Record<string, string>> | undefined;
-    readonly evacuationNodeName?: string | undefined;
-    readonly launcherContainerImageVersion?: string | undefined;
-    /** `frozen` while the agent in the guest has its file systems frozen; absent once they are thawed. */
-    readonly fsFreezeStatus?: string | undefined;
-    readonly topologyHints?: { readonly tscFrequency?: number | undefined } | undefined;
     readonly conditions?: readonly VmiCondition[] | undefined;
   };
 };
 
 export type Claim = ObjectHead & {
   readonly spec?:
-    | {
-        readonly volumeMode?: string | undefined;
-        readonly storageClassName?: string | undefined;
-        readonly volumeName?: string | undefined;
-        readonly resources?: Json | undefined;
-      }
-    | undefined;
-  readonly status?: {
-    readonly phase?: string | undefined;
-    readonly capacity?: Readonly<Record<string, string>> | undefined;
-  };
+    Validated<V1PersistentVolumeClaimSpec, "volumeMode" | "storageClassName" | "volumeName" | "resources"> | undefined;
+  readonly status?: Validated<V1PersistentVolumeClaimStatus, "phase" | "capacity">;
 };
 
 /** A PersistentVolume. */
-export type Volume = ObjectHead & { readonly spec?: { readonly nodeAffinity?: Json | undefined } | undefined };
+export type Volume = ObjectHead & { readonly spec?: Validated<V1PersistentVolumeSpec, "nodeAffinity"> | undefined };
 
-export type StorageClass = ObjectHead & {
-  readonly provisioner?: string | undefined;
-  readonly allowVolumeExpansion?: boolean | undefined;
-};
+export type StorageClass = ObjectHead & Partial<Validated<V1StorageClass, "provisioner" | "allowVolumeExpansion">>;
 
 export type DataVolume = ObjectHead & {
-  readonly status?: {
-    readonly phase?: string | undefined;
-    /** Number of importer pod failures. */
-    readonly restartCount?: number | undefined;
-  };
+  readonly status?: Validated<V1beta1DataVolumeStatus, "phase" | "restartCount">;
 };
 
 export type ObjectName = { readonly namespace: string; readonly name: string };

@@ -5,9 +5,9 @@
  * name this model, because KubeVirt would not schedule it where the model is unusable, as it often is on its own node. So the VMI
  * keeps the requested mode, and the hook writes the CPU into the domain (api/pinned-cpu.ts).
  */
-import type { Json } from "../../../lib/json-merge.ts";
 import type { NodeCpu } from "./node-cpu.ts";
 import { isNamedCpuModel, listRequestedFeatures, readCpuModel } from "./requested-cpu.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
 
 /** Without a model, the CPU is left to KubeVirt, because no node has labels for it. */
 export type CommonCpu = {
@@ -33,7 +33,7 @@ type NodePair = readonly [NodeCpu, NodeCpu];
 /** Libvirt gives a VM these only on request, because they prevent its migration. */
 const NON_MIGRATABLE = ["invtsc"];
 
-export function chooseCpu(instanceSpec: Json, first: NodeCpu, second: NodeCpu): CpuChoice {
+export function chooseCpu(instanceSpec: InstanceSpec, first: NodeCpu, second: NodeCpu): CpuChoice {
   const nodes = [first, second] as const;
   const requested = readCpuModel(instanceSpec);
   const conflict =
@@ -61,7 +61,7 @@ export function findVendorConflict(first: NodeCpu, second: NodeCpu): string | un
 }
 
 /** KubeVirt would not schedule the VMI on such a node. */
-export function findFeatureConflict(instanceSpec: Json, cpu: NodeCpu): string | undefined {
+export function findFeatureConflict(instanceSpec: InstanceSpec, cpu: NodeCpu): string | undefined {
   const missing = listRequestedFeatures(instanceSpec, "require").find(
     (name) => !supportsCpu(cpu, { cpuFeatures: [name] }),
   );
@@ -72,7 +72,7 @@ export function findFeatureConflict(instanceSpec: Json, cpu: NodeCpu): string | 
   return forbidden === undefined ? undefined : `${cpu.node} has the CPU feature ${forbidden}, which the VM forbids`;
 }
 
-function chooseNamedCpu(instanceSpec: Json, cpuModel: string, nodes: NodePair): CpuChoice {
+function chooseNamedCpu(instanceSpec: InstanceSpec, cpuModel: string, nodes: NodePair): CpuChoice {
   const unable = nodes.filter(({ models }) => !models.includes(cpuModel)).map(({ node }) => node);
   if (unable.length > 0) {
     return {
@@ -87,7 +87,7 @@ function chooseNamedCpu(instanceSpec: Json, cpuModel: string, nodes: NodePair): 
   return { tag: "chosen", cpu: wanted.length === 0 ? { cpuModel } : { cpuModel, ...features } };
 }
 
-function chooseHostCpu(instanceSpec: Json, nodes: NodePair): CpuChoice {
+function chooseHostCpu(instanceSpec: InstanceSpec, nodes: NodePair): CpuChoice {
   const [first, second] = nodes;
   const hasFeatures = nodes.every(({ features }) => features.length > 0);
   const features = intersectFeatures(instanceSpec, nodes, (cpu) =>
@@ -113,7 +113,7 @@ function chooseHostCpu(instanceSpec: Json, nodes: NodePair): CpuChoice {
 }
 
 /** KubeVirt keeps `host-model`, but not `host-passthrough`, off nodes whose model is obsolete. */
-export const canRunHostMode = (instanceSpec: Json, { isHostModelObsolete }: NodeCpu): boolean =>
+export const canRunHostMode = (instanceSpec: InstanceSpec, { isHostModelObsolete }: NodeCpu): boolean =>
   !isHostModelObsolete || readCpuModel(instanceSpec) === "host-passthrough";
 
 /** The older node's model comes first: the one that the other node can run, or else the one with fewer features of its own. */
@@ -130,17 +130,21 @@ function listHostModels([first, second]: NodePair): readonly string[] {
 const isComplete = (features: readonly string[]): boolean => features.includes("fpu");
 
 /** The features that libvirt enables if it can, and silently leaves out if it cannot. */
-const listWantedFeatures = (instanceSpec: Json): readonly string[] =>
+const listWantedFeatures = (instanceSpec: InstanceSpec): readonly string[] =>
   listRequestedFeatures(instanceSpec, "optional", "force");
 
 /** Where the required features are complete, `features` also has some that QEMU enables only on request. */
-function listHostFeatures(instanceSpec: Json, { features, requiredFeatures }: NodeCpu): readonly string[] {
+function listHostFeatures(instanceSpec: InstanceSpec, { features, requiredFeatures }: NodeCpu): readonly string[] {
   const wanted = listWantedFeatures(instanceSpec).filter((name) => features.includes(name));
   return [...(isComplete(requiredFeatures) ? [] : features), ...requiredFeatures, ...wanted];
 }
 
 /** Features that the VM requires, disables or forbids are not decided here: KubeVirt writes them into the domain. */
-function intersectFeatures(instanceSpec: Json, nodes: NodePair, list: (cpu: NodeCpu) => readonly string[]): CommonCpu {
+function intersectFeatures(
+  instanceSpec: InstanceSpec,
+  nodes: NodePair,
+  list: (cpu: NodeCpu) => readonly string[],
+): CommonCpu {
   const [required, forced] = [
     listRequestedFeatures(instanceSpec, "require"),
     listRequestedFeatures(instanceSpec, "force"),

@@ -6,7 +6,6 @@
  */
 import { listFacts, readFact } from "../../../api/machine-facts.ts";
 import type { RunningMachine } from "../../../api/running-machine.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
 import type { ClusterNode } from "./cluster-objects.ts";
 import {
@@ -21,6 +20,8 @@ import type { InstanceSummary } from "./instance-summary.ts";
 import { listKubevirtLabels, readNodeCpu } from "./node-cpu.ts";
 import { canProvideTsc, findMissingTsc, findTscConflict } from "./node-tsc.ts";
 import { isNamedCpuModel } from "./requested-cpu.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
 export type MachineModel = CommonCpu & {
@@ -35,9 +36,9 @@ export type MachineChoice =
 const TYPE_LABEL = "machine-type";
 
 /** `first` is the node on which the VM starts. */
-export function chooseMachine(instanceSpec: Json, first: ClusterNode, second: ClusterNode): MachineChoice {
+export function chooseMachine(instanceSpec: InstanceSpec, first: ClusterNode, second: ClusterNode): MachineChoice {
   const choice = chooseCpu(instanceSpec, readNodeCpu(first), readNodeCpu(second));
-  const type = chooseType(readText(instanceSpec, "domain", "machine", "type"), first, second);
+  const type = chooseType(asText(instanceSpec.domain?.machine?.type), first, second);
   if (choice.tag === "none") {
     return choice;
   }
@@ -115,7 +116,7 @@ export function supportsMachine(node: ClusterNode, machine: MachineModel): boole
 export function canHostStandby(
   node: ClusterNode,
   peer: ClusterNode | undefined,
-  instanceSpec: Json,
+  instanceSpec: InstanceSpec,
   machine: MachineModel,
 ): boolean {
   const cpu = readNodeCpu(node);

@@ -8,7 +8,13 @@
  * modes, because a pod can mount only claims in its own namespace.
  */
 import { isWritableDisk } from "../../../api/writable-disk.ts";
-import { type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
+import { type Json, readObject, readText, asText, asObjects, asObject } from "../../../lib/json-merge.ts";
+import {
+  type InstanceSpec,
+  type DataVolumeTemplate,
+  type DataVolumeSource,
+  listInstanceDisks,
+} from "../../../api/kube-types.ts";
 
 /**
  * DataVolume sources and their fields that reference nothing namespaced. `pullMethod` is excluded: if the node cannot
@@ -19,31 +25,29 @@ const PLAIN_SOURCES: Readonly<Record<string, readonly string[]>> = {
   registry: ["url", "platform"],
 };
 
-/** `spec` is that of an instance. */
-type VmTemplate = { readonly spec: Json; readonly dataVolumeTemplates: readonly Json[] };
+type VmTemplate = { readonly spec: InstanceSpec; readonly dataVolumeTemplates: readonly DataVolumeTemplate[] };
 
 /** The `source` of a DataVolume for each disk that is fetched, by the name of the disk. */
-export function listFetchedDisks({ spec, dataVolumeTemplates }: VmTemplate): ReadonlyMap<string, Json> {
-  const readOnlyDisks = readObjects(spec, "domain", "devices", "disks")
+export function listFetchedDisks({ spec, dataVolumeTemplates }: VmTemplate): ReadonlyMap<string, DataVolumeSource> {
+  const readOnlyDisks = listInstanceDisks(spec)
     .filter((disk) => !isWritableDisk(disk))
-    .map((disk) => readText(disk, "name"));
+    .map((disk) => asText(disk.name));
   return new Map(
-    readObjects(spec, "volumes").flatMap((volume) => {
-      const name = readText(volume, "name") ?? "";
-      const claim = readText(volume, "dataVolume", "name") ?? readText(volume, "persistentVolumeClaim", "claimName");
-      const template = dataVolumeTemplates.find((each) => readText(each, "metadata", "name") === claim);
-      const source = readObject(template, "spec", "source");
+    asObjects(spec.volumes).flatMap((volume) => {
+      const name = asText(volume.name) ?? "";
+      const claim = asText(volume.dataVolume?.name) ?? asText(volume.persistentVolumeClaim?.claimName);
+      const template = dataVolumeTemplates.find((each) => asText(each.metadata?.name) === claim);
+      const source = asObject(template?.spec?.source);
       // CDI unpacks an archive into files. Fetched as an image, the same address would give another disk.
-      const isImage = readText(template, "spec", "contentType") !== "archive";
+      const isImage = template?.spec?.contentType !== "archive";
       return readOnlyDisks.includes(name) && isImage && isPlain(source) ? [[name, source] as const] : [];
     }),
   );
 }
 
-/** True if a checksum or digest guarantees that every import gets the same content. */
-export const isContentPinned = (source: Json): boolean =>
-  (readText(source, "http", "checksum") ?? "") !== "" ||
-  (readText(source, "registry", "url") ?? "").includes("@sha256:");
+/** True if a checksum or digest guarantees that every import gets the same content. The published type lacks `checksum`. */
+export const isContentPinned = (source: DataVolumeSource): boolean =>
+  readText(source, "http", "checksum") !== undefined || (asText(source.registry?.url) ?? "").includes("@sha256:");
 
 function isPlain(source: Json): boolean {
   const [kind = "", ...others] = Object.keys(source);

@@ -1,5 +1,5 @@
 /** Grace periods: the time that a guest OS gets to shut down, and the part of a site shutdown that each start order needs. */
-import { readPath } from "../../../lib/json-merge.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
 
 /** KubeVirt's default. */
 const GRACE_SECONDS_DEFAULT = 30;
@@ -7,8 +7,11 @@ const GRACE_SECONDS_DEFAULT = 30;
 const STOP_OVERHEAD_SECONDS = 15;
 
 /** The VMIs have the value with the preference applied, and virtctl shortens it only on the VirtualMachine's own. */
-export function readGraceSeconds(vmis: readonly unknown[], stored?: number): number {
-  const given = vmis.map((vmi) => readPath(vmi, "spec", "terminationGracePeriodSeconds"));
+export function readGraceSeconds(
+  vmis: readonly ({ readonly metadata?: unknown; readonly spec?: InstanceSpec | undefined } | undefined)[],
+  stored?: number,
+): number {
+  const given = vmis.map((vmi) => vmi?.spec?.terminationGracePeriodSeconds);
   const known = [...given, stored].filter((each) => typeof each === "number");
   return known.length === 0 ? GRACE_SECONDS_DEFAULT : Math.min(...known);
 }

@@ -1,8 +1,16 @@
 /** Cached summary of an unprotected VMI, with the fields that decide whether live protection is possible. */
-import { isJson, type Json, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import type { V1VirtualMachineInstanceStatus } from "@kubevirt-ui-ext/kubevirt-api/kubevirt";
+import { type Json, asObjects, asText } from "../../../lib/json-merge.ts";
 import { readMemorySize, readSockets } from "./guest-size.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { isMemoryDump } from "../../../api/kubevirt-defaults.ts";
+import {
+  type InstanceSpec,
+  listInstanceInterfaces,
+  type InstanceVolume,
+  type InstanceInterface,
+  type Validated,
+} from "../../../api/kube-types.ts";
 
 /** The parts of a spec that are equal in an instance and its template, unless one of the two was changed after the start. */
 export type PluggableParts = {
@@ -30,68 +38,65 @@ export type InstanceSummary = PluggableParts & {
   readonly isMigrating: boolean;
 };
 
-/** `spec` is that of an instance or of a template. */
-export const readPluggableParts = (spec: Json): PluggableParts => ({
+export const readPluggableParts = (spec: InstanceSpec): PluggableParts => ({
   sockets: readSockets(spec),
-  threadsPerSocket: readCpuCount(spec, "cores") * readCpuCount(spec, "threads"),
+  threadsPerSocket: asCount(spec.domain?.cpu?.cores) * asCount(spec.domain?.cpu?.threads),
   memoryBytes: parseQuantity(readMemorySize(spec) ?? ""),
-  volumes: readObjects(spec, "volumes")
+  volumes: asObjects(spec.volumes)
     .filter((volume) => !isMemoryDump(volume))
     .map(formatVolume),
-  interfaces: readObjects(spec, "domain", "devices", "interfaces").map((each) => formatInterface(each, spec)),
+  interfaces: listInstanceInterfaces(spec).map((each) => formatInterface(each, spec)),
 });
 
 /** KubeVirt takes 1 for a count that is absent or 0. */
-const readCpuCount = (spec: Json, field: string): number =>
-  Math.max(1, Number(readPath(spec, "domain", "cpu", field) ?? 1));
+const asCount = (count: unknown): number => Math.max(1, Number(count ?? 1));
 
 /** Returns a fingerprint that changes whenever a volume or interface is hotplugged or unplugged. */
 export const fingerprintDevices = ({ volumes, interfaces }: PluggableParts): string =>
   `${volumes.toSorted().join(", ")}; ${interfaces.toSorted().join(", ")}`;
 
-function formatVolume(volume: Json): string {
-  const claim = readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
-  return formatWithOrigin(volume, claim ?? readText(volume, "containerDisk", "image"));
+function formatVolume(volume: InstanceVolume): string {
+  const claim = asText(volume.persistentVolumeClaim?.claimName) ?? asText(volume.dataVolume?.name);
+  return formatWithOrigin(volume, claim ?? asText(volume.containerDisk?.image));
 }
 
-function formatInterface(device: Json, spec: Json): string {
-  const network = readObjects(spec, "networks").find(({ name }) => name === device["name"]);
-  return formatWithOrigin(device, readText(network, "multus", "networkName"));
+function formatInterface(device: InstanceInterface, spec: InstanceSpec): string {
+  const network = asObjects(spec.networks).find(({ name }) => name === device.name);
+  return formatWithOrigin(device, asText(network?.multus?.networkName));
 }
 
-const formatWithOrigin = (part: Json, origin: string | undefined): string =>
-  `${readText(part, "name") ?? ""}${origin === undefined ? "" : ` (${origin})`}`;
+const formatWithOrigin = (part: { readonly name?: unknown }, origin: string | undefined): string =>
+  `${asText(part.name) ?? ""}${origin === undefined ? "" : ` (${origin})`}`;
 
-/** `spec` and `status` are those of a VirtualMachineInstance, as the API server gives them. */
-export function summarizeInstance(spec: Json, status: Json): InstanceSummary {
-  const conditions = readObjects(status, "conditions");
-  const has = (type: string): boolean => conditions.some((each) => each["type"] === type && each["status"] === "True");
-  const migration = readPath(status, "migrationState");
+export type InstanceStatus = Validated<V1VirtualMachineInstanceStatus>;
+
+export function summarizeInstance(spec: InstanceSpec, status: InstanceStatus): InstanceSummary {
+  const conditions = status.conditions ?? [];
+  const has = (type: string): boolean => conditions.some((each) => each.type === type && each.status === "True");
+  const migration = status.migrationState;
   return {
     ...readPluggableParts(spec),
-    machineType: readText(status, "machine", "type") ?? readText(spec, "domain", "machine", "type"),
-    cpuModel: readText(spec, "domain", "cpu", "model"),
-    firmwareUuid: readText(spec, "domain", "firmware", "uuid"),
-    firmwareSerial: readText(spec, "domain", "firmware", "serial"),
+    machineType: asText(status.machine?.type) ?? asText(spec.domain?.machine?.type),
+    cpuModel: asText(spec.domain?.cpu?.model),
+    firmwareUuid: asText(spec.domain?.firmware?.uuid),
+    firmwareSerial: asText(spec.domain?.firmware?.serial),
     macs: readMacs(spec, status),
     isResized: has("HotVCPUChange") || has("HotMemoryChange") || hasMoreMemory(status),
     isPaused: has("Paused"),
-    isMigrating: isJson(migration) && migration["completed"] !== true && migration["failed"] !== true,
+    isMigrating: migration !== undefined && migration.completed !== true && migration.failed !== true,
   };
 }
 
 /** The status also lists interfaces that only the guest agent knows, without a name. */
-function readMacs(spec: Json, status: Json): Json {
-  const entries = readObjects(spec, "domain", "devices", "interfaces").map((device) => {
-    const reported = readObjects(status, "interfaces").find(({ name }) => name === device["name"]);
-    return [readText(device, "name") ?? "", readText(device, "macAddress") ?? readText(reported, "mac")] as const;
+function readMacs(spec: InstanceSpec, status: InstanceStatus): Json {
+  const entries = listInstanceInterfaces(spec).map((device) => {
+    const reported = status.interfaces?.find(({ name }) => name === device.name);
+    return [asText(device.name) ?? "", asText(device.macAddress) ?? asText(reported?.mac)] as const;
   });
   return Object.fromEntries(entries.filter(([, mac]) => mac !== undefined));
 }
 
-function hasMoreMemory(status: Json): boolean {
-  const [atBoot, requested] = ["guestAtBoot", "guestRequested"].map((field) =>
-    parseQuantity(readText(status, "memory", field) ?? ""),
-  );
+function hasMoreMemory({ memory }: InstanceStatus): boolean {
+  const [atBoot, requested] = [memory?.guestAtBoot, memory?.guestRequested].map((size) => parseQuantity(size ?? ""));
   return atBoot !== undefined && requested !== undefined && atBoot !== requested;
 }

@@ -2,10 +2,11 @@
  * The memory that protection adds to a launcher. Shared 4 KiB pages cost about 6.3 MiB of kernel memory per GiB, of which KubeVirt
  * plans 2, and the shim has its buffers. Under a limit of the VM's size, a large QEMU is killed once all its memory is touched.
  */
-import { type Json, mergeJson, readPath } from "../../../lib/json-merge.ts";
+import { type Json, mergeJson } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { encodeSize } from "../../../lib/size.ts";
-import { readMemorySize, readQuantity } from "./guest-size.ts";
+import { readMemorySize, asQuantity } from "./guest-size.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
 
 /**
  * For the shim: 32 MiB of buffered output, up to 10 MiB for checkpoints, and about 5 MiB for copies of the ROMs and the UEFI flash.
@@ -14,25 +15,25 @@ import { readMemorySize, readQuantity } from "./guest-size.ts";
 const RESERVE_BYTES = 64 * 2 ** 20;
 const RESERVE_FRACTION = 0.005;
 
-const readResource = (spec: Json, field: "requests" | "limits"): number | undefined =>
-  parseQuantity(readQuantity(spec, "domain", "resources", field, "memory") ?? "");
+const readResource = (spec: InstanceSpec, field: "requests" | "limits"): number | undefined =>
+  parseQuantity(asQuantity(spec.domain?.resources?.[field]?.["memory"]) ?? "");
 
-const hasDedicatedCpus = (spec: Json): boolean => readPath(spec, "domain", "cpu", "dedicatedCpuPlacement") === true;
+const hasDedicatedCpus = (spec: InstanceSpec): boolean => spec.domain?.cpu?.dedicatedCpuPlacement === true;
 
 /** With dedicated CPUs, KubeVirt limits the pod to its request. */
-const readLimit = (spec: Json, guestBytes: number): number =>
+const readLimit = (spec: InstanceSpec, guestBytes: number): number =>
   readResource(spec, "limits") ?? (hasDedicatedCpus(spec) ? (readResource(spec, "requests") ?? guestBytes) : Infinity);
 
 /**
  * Returns the merge patch of a VMI's `domain` that fits the reserve under its limit, or undefined if it needs none. Huge pages have
  * no such cost, and a limit below the VM's size is deliberate.
  */
-export function planMemoryReserve(spec: Json): Json | undefined {
+export function planMemoryReserve(spec: InstanceSpec): Json | undefined {
   const guest = readMemorySize(spec) ?? "";
   const guestBytes = parseQuantity(guest) ?? 0;
   const neededBytes = guestBytes * (1 + RESERVE_FRACTION) + RESERVE_BYTES;
   const limit = readLimit(spec, guestBytes);
-  if (limit < guestBytes || limit >= neededBytes || readPath(spec, "domain", "memory", "hugepages") !== undefined) {
+  if (limit < guestBytes || limit >= neededBytes || spec.domain?.memory?.hugepages !== undefined) {
     return undefined;
   }
   const limits = { memory: encodeSize(neededBytes) };
@@ -41,4 +42,4 @@ export function planMemoryReserve(spec: Json): Json | undefined {
   return { memory: { guest }, resources: isGuaranteed ? { requests: limits, limits } : { limits } };
 }
 
-export const addMemoryReserve = (spec: Json): Json => mergeJson(spec, { domain: planMemoryReserve(spec) });
+export const addMemoryReserve = (spec: InstanceSpec): Json => mergeJson(spec, { domain: planMemoryReserve(spec) });

@@ -2,21 +2,26 @@
  * Scheduling rules that depend on a node alone: the VM's node selector, node affinity and tolerations, and the selectors
  * that KubeVirt adds to its pod. CPU models, features and machine types are in common-machine.ts.
  */
-import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { isJson, asObject, asObjects, asText } from "../../../lib/json-merge.ts";
 import type { ClusterNode, Taint } from "./cluster-objects.ts";
 import type { KubeVirt } from "./object-views.ts";
-import { formatSelector, matchesNodeTerm, readStringList } from "./selectors.ts";
+import { formatSelector, matchesNodeTerm } from "./selectors.ts";
+import type { InstanceSpec, Toleration } from "../../../api/kube-types.ts";
 
 export const REQUIRED_RULES = "requiredDuringSchedulingIgnoredDuringExecution";
 export const HOSTNAME_LABEL = "kubernetes.io/hostname";
 
 /** Describes the first label that the node lacks, or must not have. */
-export function findLabelMismatch(spec: Json, node: ClusterNode, kubevirt: KubeVirt | undefined): string | undefined {
+export function findLabelMismatch(
+  spec: InstanceSpec,
+  node: ClusterNode,
+  kubevirt: KubeVirt | undefined,
+): string | undefined {
   const { labels = {} } = node.metadata;
-  const settings = readObject(kubevirt, "spec", "configuration", "developerConfiguration");
-  const own = readObject(spec, "nodeSelector");
+  const settings = kubevirt?.spec?.configuration?.developerConfiguration;
+  const own = asObject(spec.nodeSelector);
   // Each replica selects its own node by this label, so spec.placement takes the place of the VM's value.
-  const missing = Object.entries({ ...readObject(settings, "nodeSelectors"), ...own }).find(
+  const missing = Object.entries({ ...settings?.nodeSelectors, ...own }).find(
     ([key, value]) => key !== HOSTNAME_LABEL && labels[key] !== value,
   );
   if (missing !== undefined) {
@@ -24,18 +29,18 @@ export function findLabelMismatch(spec: Json, node: ClusterNode, kubevirt: KubeV
     const rule = key in own ? "the VM's nodeSelector" : "KubeVirt's developerConfiguration.nodeSelectors";
     return `it lacks the label ${key}=${String(value)} of ${rule}`;
   }
-  const terms = readObjects(spec, "affinity", "nodeAffinity", REQUIRED_RULES, "nodeSelectorTerms");
+  const terms = asObjects(spec.affinity?.nodeAffinity?.[REQUIRED_RULES]?.nodeSelectorTerms);
   return terms.length === 0 || terms.some((term) => matchesNodeTerm(node, term))
-    ? findMissingCapability(spec, node, readStringList(settings, "featureGates"))
+    ? findMissingCapability(spec, node, settings?.featureGates ?? [])
     : `it does not match the VM's node affinity: ${terms.map(formatSelector).join(", or ")}`;
 }
 
 /** The second is that of earlier KubeVirt versions. */
 const CPU_MANAGER_LABELS = ["kubevirt.io/cpumanager", "cpumanager"];
 
-function findMissingCapability(spec: Json, node: ClusterNode, gates: readonly string[]): string | undefined {
+function findMissingCapability(spec: InstanceSpec, node: ClusterNode, gates: readonly string[]): string | undefined {
   const { labels = {} } = node.metadata;
-  const isDedicated = readPath(spec, "domain", "cpu", "dedicatedCpuPlacement") === true;
+  const isDedicated = spec.domain?.cpu?.dedicatedCpuPlacement === true;
   if (isDedicated && !CPU_MANAGER_LABELS.some((label) => labels[label] === "true")) {
     return "it has no CPU manager (label kubevirt.io/cpumanager), which the VM's dedicatedCpuPlacement needs";
   }
@@ -47,24 +52,21 @@ function findMissingCapability(spec: Json, node: ClusterNode, gates: readonly st
   return gates.includes("CrossArchitectureVirtualization") ? undefined : findOtherArchitecture(spec, node);
 }
 
-function findOtherArchitecture(spec: Json, { metadata }: ClusterNode): string | undefined {
-  const [wanted = "", actual] = [
-    readText(spec, "architecture")?.toLowerCase(),
-    metadata.labels?.["kubernetes.io/arch"],
-  ];
+function findOtherArchitecture(spec: InstanceSpec, { metadata }: ClusterNode): string | undefined {
+  const [wanted = "", actual] = [asText(spec.architecture)?.toLowerCase(), metadata.labels?.["kubernetes.io/arch"]];
   return wanted === "" || actual === undefined || wanted === actual
     ? undefined
     : `its architecture is ${actual}, and the VM's is ${wanted}`;
 }
 
 const HOST_HYPERV_FEATURES = [
-  ...["vpindex", "runtime", "reset", "synic", "synictimer"],
-  ...["frequencies", "reenlightenment", "tlbflush", "ipi"],
+  ...(["vpindex", "runtime", "reset", "synic", "synictimer"] as const),
+  ...(["frequencies", "reenlightenment", "tlbflush", "ipi"] as const),
 ];
 
-function listHypervLabels(spec: Json): readonly string[] {
-  const hyperv = readObject(spec, "domain", "features", "hyperv");
-  const isEnabled = (name: string): boolean => isJson(hyperv[name]) && readPath(hyperv, name, "enabled") !== false;
+function listHypervLabels(spec: InstanceSpec): readonly string[] {
+  const hyperv = asObject(spec.domain?.features?.hyperv);
+  const isEnabled = (name: keyof typeof hyperv): boolean => isJson(hyperv[name]) && hyperv[name].enabled !== false;
   return [
     ...HOST_HYPERV_FEATURES.filter(isEnabled).map((name) => `hyperv.node.kubevirt.io/${name}`),
     ...(isEnabled("evmcs") ? ["cpu-vendor.node.kubevirt.io/Intel"] : []),
@@ -75,8 +77,12 @@ function listHypervLabels(spec: Json): readonly string[] {
 export const STATE_TAINTS = ["not-ready", "unreachable", "unschedulable"].map((name) => `node.kubernetes.io/${name}`);
 
 /** With `includesSoft`, the effect PreferNoSchedule counts too. */
-export function findUntoleratedTaint(spec: Json, node: ClusterNode, { includesSoft = false } = {}): string | undefined {
-  const tolerations = readObjects(spec, "tolerations");
+export function findUntoleratedTaint(
+  spec: InstanceSpec,
+  node: ClusterNode,
+  { includesSoft = false } = {},
+): string | undefined {
+  const tolerations = asObjects(spec.tolerations);
   const taint = node.spec?.taints?.find(
     (each) =>
       (includesSoft || each.effect !== "PreferNoSchedule") &&
@@ -90,8 +96,8 @@ const formatTaint = ({ key, value = "", effect }: Taint): string =>
   `${key}${value === "" ? "" : `=${value}`}:${effect}`;
 
 /** An empty key or effect stands for all. Numeric comparisons, an alpha feature, are left to the scheduler. */
-function tolerates(toleration: Json, taint: Taint): boolean {
-  const read = (field: string): string => readText(toleration, field) ?? "";
+function tolerates(toleration: Toleration, taint: Taint): boolean {
+  const read = (field: keyof Toleration): string => asText(toleration[field]) ?? "";
   const comparesValues = ["", "Equal"].includes(read("operator"));
   return (
     ["", taint.key].includes(read("key")) &&

@@ -1,7 +1,8 @@
 /** TSC frequency compatibility, based on KubeVirt's node labels. All frequencies are in Hz. */
-import { isJson, type Json, readObjects, readPath } from "../../../lib/json-merge.ts";
+import { isJson, asObjects } from "../../../lib/json-merge.ts";
 import { isWithinTscTolerance, parseTscFrequency } from "../../../lib/tsc.ts";
 import type { ClusterNode } from "./cluster-objects.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
 
 const FREQUENCY_LABEL = "cpu-timer.node.kubevirt.io/tsc-frequency";
 const SCALABLE_LABEL = "cpu-timer.node.kubevirt.io/tsc-scalable";
@@ -17,7 +18,11 @@ export function canProvideTsc(node: ClusterNode, frequency: number): boolean {
 }
 
 /** Explains why a VM could not keep its TSC frequency on both nodes; undefined if it can. */
-export function findTscConflict(instanceSpec: Json, first: ClusterNode, second: ClusterNode): string | undefined {
+export function findTscConflict(
+  instanceSpec: InstanceSpec,
+  first: ClusterNode,
+  second: ClusterNode,
+): string | undefined {
   const [firstHz, secondHz] = [readFrequency(first), readFrequency(second)];
   if (firstHz === undefined || secondHz === undefined || isWithinTscTolerance(firstHz, secondHz)) {
     return undefined;
@@ -30,7 +35,7 @@ export function findTscConflict(instanceSpec: Json, first: ClusterNode, second: 
 }
 
 /** Without a configured frequency, QEMU rejects the state of a guest that uses re-enlightenment, as Windows does for VBS. */
-export function findMissingTsc(instanceSpec: Json, nodes: readonly ClusterNode[]): string | undefined {
+export function findMissingTsc(instanceSpec: InstanceSpec, nodes: readonly ClusterNode[]): string | undefined {
   const node = hasReenlightenment(instanceSpec) ? nodes.find((each) => readFrequency(each) === undefined) : undefined;
   return (
     node &&
@@ -39,16 +44,16 @@ export function findMissingTsc(instanceSpec: Json, nodes: readonly ClusterNode[]
   );
 }
 
-function hasReenlightenment(spec: Json): boolean {
-  const reenlightenment = readPath(spec, "domain", "features", "hyperv", "reenlightenment");
-  return isJson(reenlightenment) && reenlightenment["enabled"] !== false;
+function hasReenlightenment(spec: InstanceSpec): boolean {
+  const reenlightenment = spec.domain?.features?.hyperv?.reenlightenment;
+  return isJson(reenlightenment) && reenlightenment.enabled !== false;
 }
 
 /** KubeVirt configures the cluster's lowest frequency for these VMs. */
-function needsTscHint(spec: Json): boolean {
+function needsTscHint(spec: InstanceSpec): boolean {
   return (
     hasReenlightenment(spec) ||
-    readObjects(spec, "domain", "cpu", "features").some(
+    asObjects(spec.domain?.cpu?.features).some(
       ({ name, policy }) => name === "invtsc" && (policy === "require" || policy === "force"),
     )
   );

@@ -2,12 +2,14 @@
  * Types for the object fields that the CLI and the console display. Fields that an API server may omit are optional, so
  * that views tolerate older and newer objects.
  */
+import type { V1KubeVirtSpec, V1KubeVirtStatus } from "@kubevirt-ui-ext/kubevirt-api/kubevirt";
 import type { DrPolicy, DrPolicyStatus } from "../../../api/dr-policy.ts";
 import type { ObjectMeta } from "../../../api/object-meta.ts";
 import type { SplitSitePair, SplitSitePairStatus } from "../../../api/split-site-pair.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import type { ClusterObject, Taint } from "./cluster-objects.ts";
 import type { UsageSample } from "../../../api/usage-history.ts";
+import type { Validated } from "../../../api/kube-types.ts";
 
 /** The fields that every object has. */
 export type ObjectHead = Omit<ClusterObject, "spec">;
@@ -49,28 +51,8 @@ export type DrPolicyView = ObjectHead & {
 export type ServiceAccount = ObjectHead & { readonly imagePullSecrets?: readonly { readonly name?: string }[] };
 
 export type KubeVirt = ObjectHead & {
-  readonly spec?: {
-    readonly imageTag?: string;
-    readonly configuration?: {
-      readonly developerConfiguration?: {
-        readonly featureGates?: readonly string[];
-        readonly disabledFeatureGates?: readonly string[];
-        readonly useEmulation?: boolean;
-      };
-      readonly network?: { readonly binding?: Readonly<Record<string, unknown>> };
-      readonly seccompConfiguration?: {
-        readonly virtualMachineInstanceProfile?: {
-          readonly customProfile?: { readonly runtimeDefaultProfile?: boolean; readonly localhostProfile?: string };
-        };
-      };
-      readonly supportContainerResources?: readonly { readonly type?: string }[];
-    };
-  };
-  readonly status?: {
-    readonly observedKubeVirtVersion?: string;
-    readonly observedDeploymentID?: string;
-    readonly phase?: string;
-  };
+  readonly spec?: Validated<V1KubeVirtSpec>;
+  readonly status?: Validated<V1KubeVirtStatus>;
 };
 
 export type VmiView = ObjectHead & {
@@ -87,7 +69,7 @@ export type VirtualMachineView = ObjectHead & {
     readonly runStrategy?: string;
     readonly running?: boolean;
     readonly dataVolumeTemplates?: readonly { readonly metadata?: { readonly name?: string } }[];
-    readonly template?: { readonly metadata?: Partial<ObjectMeta>; readonly spec?: Json };
+    readonly template?: { readonly metadata?: Pick<ObjectMeta, "labels" | "annotations">; readonly spec?: Json };
   };
   readonly status?: {
     readonly printableStatus?: string;

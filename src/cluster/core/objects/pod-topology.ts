@@ -2,12 +2,13 @@
  * Scheduling rules that depend on other pods, as kube-scheduler evaluates them: required pod affinity and anti-affinity,
  * and topology spread constraints. Both replicas have the VM's labels and rules, so each is such a pod for the other.
  */
-import { isJson, type Json, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { isJson, asObjects, asStrings, asText } from "../../../lib/json-merge.ts";
 import type { ClusterNode } from "./cluster-objects.ts";
 import { findLabelMismatch, findUntoleratedTaint, REQUIRED_RULES } from "./node-rules.ts";
 import type { KubeVirt } from "./object-views.ts";
 import type { Labels } from "./placement-rule.ts";
-import { formatSelector, matchesLabelSelector, readStringList } from "./selectors.ts";
+import { formatSelector, matchesLabelSelector } from "./selectors.ts";
+import type { PodAffinityTerm, InstanceSpec, SpreadConstraint } from "../../../api/kube-types.ts";
 
 /** A pod that holds a node. */
 export type ScheduledPod = {
@@ -17,7 +18,7 @@ export type ScheduledPod = {
   readonly node: string;
   readonly isTerminating: boolean;
   /** Its required terms, which also keep later pods away. */
-  readonly antiAffinity: readonly Json[];
+  readonly antiAffinity: readonly PodAffinityTerm[];
 };
 
 /** Pods in other phases do not count for the scheduler. */
@@ -52,17 +53,21 @@ type Neighbour = Subject & {
 /** Describes the first rule that a replica would break on `node`, with the other replica on `peer`. */
 export type TopologyCheck = (node: ClusterNode, peer: ClusterNode | undefined) => string | undefined;
 
-export const listAntiAffinityTerms = (spec: unknown): readonly Json[] =>
-  readObjects(spec, "affinity", "podAntiAffinity", REQUIRED_RULES);
+export const listAntiAffinityTerms = (spec: InstanceSpec): readonly PodAffinityTerm[] =>
+  asObjects(spec.affinity?.podAntiAffinity?.[REQUIRED_RULES]);
 
 /** Selects the pods that matter once, because a cluster has many and the check is made for every pair of nodes. */
-export function prepareTopologyCheck(spec: Json, pod: PlannedPod, nodes: readonly ClusterNode[]): TopologyCheck {
+export function prepareTopologyCheck(
+  spec: InstanceSpec,
+  pod: PlannedPod,
+  nodes: readonly ClusterNode[],
+): TopologyCheck {
   const byName = new Map(nodes.map((node) => [node.metadata.name, node]));
   const locate = ({ node: name, ...other }: ScheduledPod): readonly Neighbour[] => {
     const node = byName.get(name);
     return node === undefined ? [] : [{ ...other, node, description: `pod ${other.namespace}/${other.name}` }];
   };
-  const select = (terms: readonly Json[]): Selection => {
+  const select = (terms: readonly PodAffinityTerm[]): Selection => {
     const matches = (other: Subject): boolean => terms.every((term) => selects(pod, term, other, pod) === true);
     const others = (pod.pods ?? []).filter(matches).flatMap(locate);
     const isSelf = matches(pod);
@@ -78,8 +83,8 @@ export function prepareTopologyCheck(spec: Json, pod: PlannedPod, nodes: readonl
     ...listAntiAffinityTerms(spec).map((term) => checkAntiAffinity(term, context)),
     ...(pod.pods ?? []).flatMap((other) => listRepulsions(other, pod, byName.get(other.node))),
     ...checkAffinity(context),
-    ...readObjects(spec, "topologySpreadConstraints")
-      .filter((constraint) => constraint["whenUnsatisfiable"] === "DoNotSchedule")
+    ...asObjects(spec.topologySpreadConstraints)
+      .filter((constraint) => constraint.whenUnsatisfiable === "DoNotSchedule")
       .map((constraint) => checkSpread(constraint, context)),
   ];
   return (node, peer) => checks.reduce<string | undefined>((found, check) => found ?? check(node, peer), undefined);
@@ -87,27 +92,32 @@ export function prepareTopologyCheck(spec: Json, pod: PlannedPod, nodes: readonl
 
 type Selection = { readonly isSelf: boolean; readonly list: (peer: ClusterNode | undefined) => readonly Neighbour[] };
 type Context = {
-  readonly spec: Json;
+  readonly spec: InstanceSpec;
   readonly pod: PlannedPod;
   readonly nodes: readonly ClusterNode[];
   /** Selects the pods that match all terms. */
-  readonly select: (terms: readonly Json[]) => Selection;
+  readonly select: (terms: readonly PodAffinityTerm[]) => Selection;
 };
 
 /** Whether a term of `owner` selects `target`; undefined if that depends on labels of a namespace that are unknown. */
-function selects(owner: Subject, term: Json, target: Subject, facts: SchedulingFacts): boolean | undefined {
+function selects(owner: Subject, term: PodAffinityTerm, target: Subject, facts: SchedulingFacts): boolean | undefined {
   const isEqual = (key: string): boolean => target.labels[key] === owner.labels[key];
-  const listKeys = (field: string): readonly string[] =>
-    readStringList(term, field).filter((key) => key in owner.labels);
+  const listKeys = (field: "matchLabelKeys" | "mismatchLabelKeys"): readonly string[] =>
+    asStrings(term[field]).filter((key) => key in owner.labels);
   const hasLabels =
-    matchesLabelSelector(target.labels, term["labelSelector"]) &&
+    matchesLabelSelector(target.labels, term.labelSelector) &&
     listKeys("matchLabelKeys").every(isEqual) &&
     !listKeys("mismatchLabelKeys").some(isEqual);
   return hasLabels && includesNamespace(owner, term, target.namespace, facts);
 }
 
-function includesNamespace(owner: Subject, term: Json, name: string, facts: SchedulingFacts): boolean | undefined {
-  const [named, selector] = [readStringList(term, "namespaces"), term["namespaceSelector"]];
+function includesNamespace(
+  owner: Subject,
+  term: PodAffinityTerm,
+  name: string,
+  facts: SchedulingFacts,
+): boolean | undefined {
+  const [named, selector] = [asStrings(term.namespaces), term.namespaceSelector];
   if (!isJson(selector)) {
     return named.length === 0 ? name === owner.namespace : named.includes(name);
   }
@@ -118,15 +128,17 @@ function includesNamespace(owner: Subject, term: Json, name: string, facts: Sche
   return labels && matchesLabelSelector(labels, selector);
 }
 
-const keyOf = (term: Json): string => readText(term, "topologyKey") ?? "";
-const domainOf = ({ metadata }: ClusterNode, term: Json): string | undefined => metadata.labels?.[keyOf(term)];
-const formatDomain = (node: ClusterNode, term: Json): string => `${keyOf(term)}=${domainOf(node, term) ?? ""}`;
-const formatTerm = (term: Json): string => `${formatSelector(term["labelSelector"])} by ${keyOf(term)}`;
+const keyOf = (term: PodAffinityTerm): string => asText(term.topologyKey) ?? "";
+const domainOf = ({ metadata }: ClusterNode, term: PodAffinityTerm): string | undefined =>
+  metadata.labels?.[keyOf(term)];
+const formatDomain = (node: ClusterNode, term: PodAffinityTerm): string =>
+  `${keyOf(term)}=${domainOf(node, term) ?? ""}`;
+const formatTerm = (term: PodAffinityTerm): string => `${formatSelector(term.labelSelector)} by ${keyOf(term)}`;
 
-const sharesDomain = (one: ClusterNode, other: ClusterNode, term: Json): boolean =>
+const sharesDomain = (one: ClusterNode, other: ClusterNode, term: PodAffinityTerm): boolean =>
   domainOf(one, term) !== undefined && domainOf(one, term) === domainOf(other, term);
 
-function checkAntiAffinity(term: Json, { select }: Context): TopologyCheck {
+function checkAntiAffinity(term: PodAffinityTerm, { select }: Context): TopologyCheck {
   const { list } = select([term]);
   return (node, peer) => {
     const near = list(peer).find((other) => sharesDomain(node, other.node, term));
@@ -151,7 +163,7 @@ function listRepulsions(other: ScheduledPod, pod: PlannedPod, at: ClusterNode | 
 
 /** The first pod of a series that selects itself may go to any domain. */
 function checkAffinity({ spec, pod, select }: Context): readonly TopologyCheck[] {
-  const terms = readObjects(spec, "affinity", "podAffinity", REQUIRED_RULES);
+  const terms = asObjects(spec.affinity?.podAffinity?.[REQUIRED_RULES]);
   const isKnown = pod.pods?.every((other) => terms.every((term) => selects(pod, term, other, pod) !== undefined));
   return terms.map((term) => {
     const { isSelf, list } = select(terms);
@@ -168,16 +180,16 @@ function checkAffinity({ spec, pod, select }: Context): readonly TopologyCheck[]
   });
 }
 
-function checkSpread(constraint: Json, context: Context): TopologyCheck {
+function checkSpread(constraint: SpreadConstraint, context: Context): TopologyCheck {
   const { spec, pod, nodes, select } = context;
   const { isSelf, list } = select([constraint]);
-  const read = (field: string): number => Number(readPath(constraint, field) ?? 1);
-  const ignoresAffinity = constraint["nodeAffinityPolicy"] === "Ignore";
+  const read = (field: "minDomains" | "maxSkew"): number => Number(constraint[field] ?? 1);
+  const ignoresAffinity = constraint.nodeAffinityPolicy === "Ignore";
   const allowed = nodes.filter(
     (node) =>
       domainOf(node, constraint) !== undefined &&
       (ignoresAffinity || findLabelMismatch(spec, node, pod.kubevirt) === undefined) &&
-      (constraint["nodeTaintsPolicy"] !== "Honor" || findUntoleratedTaint(spec, node) === undefined),
+      (constraint.nodeTaintsPolicy !== "Honor" || findUntoleratedTaint(spec, node) === undefined),
   );
   return (node, peer) => {
     if (domainOf(node, constraint) === undefined) {
@@ -195,7 +207,7 @@ function checkSpread(constraint: Json, context: Context): TopologyCheck {
 }
 
 function countByDomain(
-  constraint: Json,
+  constraint: SpreadConstraint,
   nodes: readonly ClusterNode[],
   pods: readonly Neighbour[],
 ): ReadonlyMap<string | undefined, number> {

@@ -1,17 +1,18 @@
 /** The pod that KubeVirt creates for a replica, as far as scheduling rules select it. */
 import { CREATED_BY_LABEL, GUEST_LABEL } from "../../../api/vmi-contract.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
 import type { ClusterNode, ClusterObject } from "./cluster-objects.ts";
 import { isNodeReady } from "./node-eligibility.ts";
 import type { Labels } from "./placement-rule.ts";
 import type { PlannedPod, ScheduledPod, SchedulingFacts } from "./pod-topology.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 type SchedulingSubject = {
   readonly namespace: string;
   /** The name of the VirtualMachine, or else of the ProtectedVM. */
   readonly name: string;
   readonly guest: string;
-  readonly template: { readonly labels: Labels; readonly spec: Json };
+  readonly template: { readonly labels: Labels; readonly spec: InstanceSpec };
   /** The VM's present instances. */
   readonly vmis: readonly Pick<ClusterObject, "metadata">[];
 };
@@ -35,7 +36,7 @@ export function describeReplicaPod(
       ...template.labels,
       [GUEST_LABEL]: guest,
       "kubevirt.io": "virt-launcher",
-      "vm.kubevirt.io/name": readText(template.spec, "hostname") ?? name,
+      "vm.kubevirt.io/name": asText(template.spec.hostname) ?? name,
     },
   };
 }

@@ -5,10 +5,16 @@
  */
 import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { GUEST_LABEL, TRIAL_LABEL } from "../../../api/vmi-contract.ts";
-import { readObjects, readText } from "../../../lib/json-merge.ts";
 import { type AssumedDefault, isOfRelease, listSettledDefaults } from "./stricter-defaults.ts";
+import type { Unchecked, InstanceSpec } from "../../../api/kube-types.ts";
+import type { Taint } from "./cluster-objects.ts";
+import { asObjects, asText } from "../../../lib/json-merge.ts";
 
-type WithMetadata = { readonly metadata: Pick<ObjectMeta, "name" | "labels" | "annotations">; readonly spec?: unknown };
+type PodOrNodeSpec = Pick<InstanceSpec, "tolerations"> & Unchecked<{ nodeName: string; taints: Taint[] }>;
+type WithMetadata = {
+  readonly metadata: Pick<ObjectMeta, "name" | "labels" | "annotations">;
+  readonly spec?: PodOrNodeSpec | undefined;
+};
 
 export type ClusterUsage = { readonly pods: readonly WithMetadata[]; readonly nodes: readonly WithMetadata[] };
 
@@ -59,15 +65,15 @@ function findRenamedReplica({ pods }: ClusterUsage): string | undefined {
 
 /** The pair store's pods tolerate every taint without naming it, whatever `quorum.tolerations` says. */
 function findDedicatedMember({ pods, nodes }: ClusterUsage): string | undefined {
-  const listKeys = (object: WithMetadata | undefined, field: string): readonly string[] =>
-    readObjects(object?.spec, field)
+  const listKeys = (object: WithMetadata | undefined, field: "taints" | "tolerations"): readonly string[] =>
+    asObjects(object?.spec?.[field])
       .filter(({ effect }) => effect === "NoSchedule")
-      .map((each) => readText(each, "key") ?? "");
+      .map((each) => asText(each.key) ?? "");
   const member = pods
     .filter(({ metadata: { labels = {} } }) => labels["app.kubernetes.io/name"] === "twinrun")
     .filter(({ metadata: { labels = {} } }) => ["quorum", "etcd"].includes(labels["app.kubernetes.io/component"] ?? ""))
     .find((pod) => {
-      const node = nodes.find(({ metadata }) => metadata.name === readText(pod.spec, "nodeName"));
+      const node = nodes.find(({ metadata }) => metadata.name === asText(pod.spec?.nodeName));
       return DEDICATED_TAINTS.some(
         (key) => listKeys(node, "taints").includes(key) && listKeys(pod, "tolerations").includes(key),
       );

@@ -3,15 +3,12 @@
  *
  * https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/
  */
-import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { isJson, asText, asStrings, asObject, asObjects } from "../../../lib/json-merge.ts";
 import type { ClusterNode } from "./cluster-objects.ts";
 import type { Labels } from "./placement-rule.ts";
+import type { Unchecked, LabelSelector, NodeSelectorTerm } from "../../../api/kube-types.ts";
 
-export const readStringList = (value: unknown, field: string): readonly string[] => {
-  const list = readPath(value, field);
-  return Array.isArray(list) ? list.map(String) : [];
-};
-
+type Requirement = Unchecked<{ key: string; operator: string; values: string[] }>;
 type Test = (value: string | undefined, values: readonly string[]) => boolean;
 
 const toInteger = (text = ""): number => (/^[+-]?[0-9]+$/.test(text) ? Number(text) : NaN);
@@ -26,21 +23,21 @@ const OPERATORS: Readonly<Record<string, Test>> = {
 };
 
 /** An operator of a later Kubernetes version is left to the scheduler. */
-const meetsAll = (labels: Labels, requirements: readonly Json[]): boolean =>
+const meetsAll = (labels: Labels, requirements: readonly Requirement[]): boolean =>
   requirements.every((requirement) => {
-    const test = OPERATORS[readText(requirement, "operator") ?? ""];
-    return test?.(readText(labels, readText(requirement, "key") ?? ""), readStringList(requirement, "values")) ?? true;
+    const test = OPERATORS[asText(requirement.operator) ?? ""];
+    return test?.(asText(labels[asText(requirement.key) ?? ""]), asStrings(requirement.values)) ?? true;
   });
 
 /** An absent selector matches nothing, and an empty one everything. */
-export const matchesLabelSelector = (labels: Labels, selector: unknown): boolean =>
+export const matchesLabelSelector = (labels: Labels, selector: LabelSelector | null | undefined): boolean =>
   isJson(selector) &&
-  Object.entries(readObject(selector, "matchLabels")).every(([key, value]) => labels[key] === value) &&
-  meetsAll(labels, readObjects(selector, "matchExpressions"));
+  Object.entries(asObject(selector.matchLabels)).every(([key, value]) => labels[key] === value) &&
+  meetsAll(labels, asObjects(selector.matchExpressions));
 
 /** An empty term matches no node. */
-export function matchesNodeTerm({ metadata: { name, labels = {} } }: ClusterNode, term: Json): boolean {
-  const [expressions, fields] = [readObjects(term, "matchExpressions"), readObjects(term, "matchFields")];
+export function matchesNodeTerm({ metadata: { name, labels = {} } }: ClusterNode, term: NodeSelectorTerm): boolean {
+  const [expressions, fields] = [asObjects(term.matchExpressions), asObjects(term.matchFields)];
   return (
     expressions.length + fields.length > 0 &&
     meetsAll(labels, expressions) &&
@@ -49,13 +46,14 @@ export function matchesNodeTerm({ metadata: { name, labels = {} } }: ClusterNode
 }
 
 /** Formats a label selector or a node selector term, such as `app=db, rack In (1, 2)`. */
-export function formatSelector(selector: unknown): string {
-  const labels = Object.entries(readObject(selector, "matchLabels")).map(([key, value]) => `${key}=${String(value)}`);
-  const requirements = [...readObjects(selector, "matchExpressions"), ...readObjects(selector, "matchFields")].map(
+export function formatSelector(given: (LabelSelector & NodeSelectorTerm) | null | undefined): string {
+  const selector = asObject(given);
+  const labels = Object.entries(asObject(selector.matchLabels)).map(([key, value]) => `${key}=${String(value)}`);
+  const requirements = [...asObjects(selector.matchExpressions), ...asObjects(selector.matchFields)].map(
     (requirement) => {
-      const values = readStringList(requirement, "values");
+      const values = asStrings(requirement.values);
       const list = values.length === 0 ? "" : ` (${values.join(", ")})`;
-      return `${readText(requirement, "key") ?? ""} ${readText(requirement, "operator") ?? ""}${list}`;
+      return `${asText(requirement.key) ?? ""} ${asText(requirement.operator) ?? ""}${list}`;
     },
   );
   return [...labels, ...requirements].join(", ") || "{}";

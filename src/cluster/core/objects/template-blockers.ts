@@ -3,15 +3,19 @@
  * accept the same guests.
  */
 import { type GuestBlocker, listGuestBlockers } from "../../../api/guest-blockers.ts";
-import { isJson, type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
+import { isJson, asObject, asObjects, asText } from "../../../lib/json-merge.ts";
 import { HOOK_ANNOTATION, listHookSidecars } from "./hook-sidecars.ts";
+import { type InstanceTemplate, type InstanceSpec, listInstanceInterfaces } from "../../../api/kube-types.ts";
 
 /**
  * `template` has a VMI's `metadata` and `spec`. `hookMode` is the chart value hook.mode. It is undefined if the user
  * cannot read the operator's workload, which leaves those checks to the operator.
  */
-export function listTemplateBlockers(template: Json, hookMode: string | undefined): readonly GuestBlocker[] {
-  const spec = readObject(template, "spec");
+export function listTemplateBlockers(
+  template: InstanceTemplate,
+  hookMode: string | undefined,
+): readonly GuestBlocker[] {
+  const spec = asObject(template.spec);
   return [
     ...listGuestBlockers(spec),
     ...(hookMode === "NetworkBinding" && !hasBridge(spec) ? [noBridge] : []),
@@ -33,10 +37,10 @@ export function findNamespaceDependency({
   spec,
   annotations,
 }: {
-  readonly spec: Json;
+  readonly spec: InstanceSpec;
   readonly annotations: Readonly<Record<string, string>>;
 }): string | undefined {
-  if (readObjects(spec, "volumes").some((volume) => isJson(volume["serviceAccount"]))) {
+  if (asObjects(spec.volumes).some((volume) => isJson(volume.serviceAccount))) {
     return "a serviceAccount volume";
   }
   const hasScript = listHookSidecars(annotations).some((sidecar) => isJson(sidecar) && isJson(sidecar["configMap"]));
@@ -44,10 +48,8 @@ export function findNamespaceDependency({
 }
 
 /** An adopted VirtualMachine has Twinrun's binding where it had the bridge. */
-const hasBridge = (spec: Json): boolean =>
-  readObjects(spec, "domain", "devices", "interfaces").some(
-    (each) => isJson(each["bridge"]) || readText(each, "binding", "name") === "twinrun",
-  );
+const hasBridge = (spec: InstanceSpec): boolean =>
+  listInstanceInterfaces(spec).some((each) => isJson(each.bridge) || each.binding?.name === "twinrun");
 
 const noBridge: GuestBlocker = {
   code: "HookHasNoWayIn",
@@ -60,8 +62,8 @@ const noBridge: GuestBlocker = {
 const SIDECAR_KEYS = ["image", "imagePullPolicy", "command", "args", "configMap"];
 
 /** KubeVirt ignores the case of keys, so another spelling could hide a volume or replace the image that was checked. */
-function listSidecarBlockers(template: Json): readonly GuestBlocker[] {
-  const annotation = readText(template, "metadata", "annotations", HOOK_ANNOTATION) ?? "[]";
+function listSidecarBlockers(template: InstanceTemplate): readonly GuestBlocker[] {
+  const annotation = asText(template.metadata?.annotations?.[HOOK_ANNOTATION]) ?? "[]";
   const sidecars = listHookSidecars({ [HOOK_ANNOTATION]: annotation }).filter(isJson);
   const hasVolume = sidecars.some((sidecar) => isJson(sidecar["pvc"]));
   const unknown = sidecars

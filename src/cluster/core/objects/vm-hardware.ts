@@ -1,10 +1,11 @@
 /** Reads and writes CPUs, memory, NICs and disks in a VirtualMachine's spec. */
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
-import { type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { type Json, asObject, asText, asObjects } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { readMemorySize, readSockets } from "./guest-size.ts";
 import { POD_NETWORK } from "../../../api/hardware-limits.ts";
+import { type VmSpec, type InstanceSpec, listInstanceDisks, type InstanceNetwork } from "../../../api/kube-types.ts";
 
 export type VmHardware = {
   readonly cpus: number;
@@ -15,33 +16,34 @@ export type VmHardware = {
 };
 
 /** The spec of the instance, with what KubeVirt adds to it. */
-export const readInstanceSpec = (vmSpec: Json): Json => applyKubevirtDefaults(readObject(vmSpec, "template", "spec"));
+export const readInstanceSpec = (vmSpec: VmSpec): InstanceSpec =>
+  applyKubevirtDefaults(asObject(vmSpec.template?.spec));
 
-export const readItemName = (item: Json): string => readText(item, "name") ?? "";
+export const readItemName = (item: { readonly name?: unknown }): string => asText(item.name) ?? "";
 
-export function readHardware(vmSpec: Json): VmHardware {
+export function readHardware(vmSpec: VmSpec): VmHardware {
   const instance = readInstanceSpec(vmSpec);
-  const count = (part: string): number => Number(readPath(instance, "domain", "cpu", part)) || 1;
-  const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readItemName(volume), volume]));
+  const count = (part: "cores" | "threads"): number => Number(instance.domain?.cpu?.[part]) || 1;
+  const volumes = new Map(asObjects(instance.volumes).map((volume) => [readItemName(volume), volume]));
   return {
     cpus: readSockets(instance) * count("cores") * count("threads"),
     memory: readMemorySize(instance) ?? "",
-    nics: readObjects(instance, "networks").map((network) => ({
+    nics: asObjects(instance.networks).map((network) => ({
       name: readItemName(network),
-      network: readText(network, "multus", "networkName") ?? POD_NETWORK,
+      network: asText(network.multus?.networkName) ?? POD_NETWORK,
     })),
-    disks: readObjects(instance, "domain", "devices", "disks").map((disk) => ({
+    disks: listInstanceDisks(instance).map((disk) => ({
       name: readItemName(disk),
       claim:
-        readText(volumes.get(readItemName(disk)), "persistentVolumeClaim", "claimName") ??
-        readText(volumes.get(readItemName(disk)), "dataVolume", "name"),
-      isCdrom: disk["cdrom"] !== undefined,
+        asText(volumes.get(readItemName(disk))?.persistentVolumeClaim?.claimName) ??
+        asText(volumes.get(readItemName(disk))?.dataVolume?.name),
+      isCdrom: disk.cdrom !== undefined,
     })),
   };
 }
 
 /** Builds a merge patch of the VMI's `domain`. Unchanged values keep their form, such as two sockets. */
-export function encodeGuestSize(vmSpec: Json, { cpus, memory }: Pick<VmHardware, "cpus" | "memory">): Json {
+export function encodeGuestSize(vmSpec: VmSpec, { cpus, memory }: Pick<VmHardware, "cpus" | "memory">): Json {
   const before = readHardware(vmSpec);
   const changed = {
     cpus: cpus === before.cpus ? undefined : cpus,
@@ -59,7 +61,7 @@ export function encodeGuestSize(vmSpec: Json, { cpus, memory }: Pick<VmHardware,
  * does not fit them. Each CPU keeps its share, so that overcommitted CPUs stay so, and dedicated ones stay whole.
  */
 export function encodeResources(
-  vmSpec: Json,
+  vmSpec: VmSpec,
   { cpus, memory }: { cpus: number | undefined; memory: string | undefined },
 ): Json {
   const scale = (amount: unknown): string | undefined => {
@@ -70,8 +72,8 @@ export function encodeResources(
     const millicores = Math.ceil((Math.round(cores * 1_000) * cpus) / readHardware(vmSpec).cpus);
     return millicores % 1_000 === 0 ? String(millicores / 1_000) : `${millicores}m`;
   };
-  const patches = ["requests", "limits"].flatMap((field) => {
-    const amounts = readObject(vmSpec, "template", "spec", "domain", "resources", field);
+  const patches = (["requests", "limits"] as const).flatMap((field) => {
+    const amounts = asObject(vmSpec.template?.spec?.domain?.resources?.[field]);
     const patch = omitUndefined({ cpu: scale(amounts["cpu"]), memory: "memory" in amounts ? memory : undefined });
     return Object.keys(patch).length === 0 ? [] : [[field, patch] as const];
   });
@@ -79,7 +81,11 @@ export function encodeResources(
 }
 
 /** The item of `interfaces` and that of `networks`. */
-export const encodeNic = (name: string, network: string, more: Json): { readonly nic: Json; readonly network: Json } =>
+export const encodeNic = (
+  name: string,
+  network: string,
+  more: Json,
+): { readonly nic: Json; readonly network: InstanceNetwork } =>
   network === POD_NETWORK
     ? { nic: { name, ...more, masquerade: {} }, network: { name, pod: {} } }
     : { nic: { name, ...more, bridge: {} }, network: { name, multus: { networkName: network } } };

@@ -6,15 +6,15 @@
  * The holder is the origin, which has all other claims of the user too. If the origin was replaced, the notes name another side.
  */
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
-import { readObjects } from "../../../lib/json-merge.ts";
 import { claimNameOf } from "../guest/guest-source.ts";
 import { type AttachedClaim, findResizedDisk, listAttachedClaims, listUncopiedClaims } from "../guest/resized-spec.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
 import { findUnreachable } from "./volume-affinity.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import { asObjects } from "../../../lib/json-merge.ts";
 
 export const hasUserClaims = ({ isOrigin, heldClaims }: PairSide): boolean => isOrigin || heldClaims !== undefined;
 
@@ -53,9 +53,9 @@ const isNotedHolder = ({ heldClaims }: PairSide): boolean => heldClaims !== unde
 function findPresentHolder({ sides, notes }: PairView): PairSide | undefined {
   const attached = listAttachedClaims(notes.resize?.applied);
   const holders = sides.map((side) => {
-    const volumes = side.isOrigin ? [] : readObjects(side.vmi?.spec, "volumes");
+    const volumes = side.isOrigin ? [] : asObjects(side.vmi?.spec?.volumes);
     const used = attached.filter(({ disk, claim }) =>
-      volumes.some((volume) => volume["name"] === disk && claimNameOf(volume) === claim),
+      volumes.some((volume) => volume.name === disk && claimNameOf(volume) === claim),
     );
     return { ...side, heldClaims: new Map(used.map(({ disk, claim }) => [disk, claim])) };
   });

@@ -6,7 +6,6 @@
  * fewest sides win, which spreads guests. Ties are broken by name, so the result is deterministic.
  */
 import type { StalledReason } from "../../../api/conditions.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
 import type { ClusterNode, Pod } from "../objects/cluster-objects.ts";
 import { canHostStandby, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
 import { readMemorySize } from "../objects/guest-size.ts";
@@ -26,9 +25,11 @@ import {
 } from "../objects/placement-rule.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { MOVE_REMEDY } from "./volume-affinity.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 export type SchedulingInput = {
-  readonly instanceSpec: Json;
+  readonly instanceSpec: InstanceSpec;
   readonly nodes: readonly ClusterNode[];
   /** Without it, only the rules that depend on a node alone apply. */
   readonly pod?: PlannedPod | undefined;
@@ -296,12 +297,12 @@ function listNames({ rule, nodes, load, preferredNode }: PlacementInput): readon
 }
 
 /** Checks only allocatable memory. Current free capacity is left to the scheduler. */
-function findMemoryBlocker(node: ClusterNode, instanceSpec: Json): string | undefined {
+function findMemoryBlocker(node: ClusterNode, instanceSpec: InstanceSpec): string | undefined {
   const needed = readMemorySize(instanceSpec) ?? "";
   // Kubernetes counts huge pages apart from a node's other memory.
-  const pageSize = readText(instanceSpec, "domain", "memory", "hugepages", "pageSize");
+  const pageSize = asText(instanceSpec.domain?.memory?.hugepages?.pageSize);
   const resource = pageSize === undefined ? "memory" : `hugepages-${pageSize}`;
-  const allocatable = readText(node.status, "allocatable", resource) ?? "";
+  const allocatable = node.status?.allocatable?.[resource] ?? "";
   const isInsufficient = (parseQuantity(needed) ?? 0) > (parseQuantity(allocatable) ?? Infinity);
   return isInsufficient ? `its ${allocatable} of ${resource} are less than the VM's ${needed}` : undefined;
 }

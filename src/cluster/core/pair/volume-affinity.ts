@@ -4,12 +4,12 @@
  *
  * https://kubernetes.io/docs/concepts/storage/persistent-volumes/#node-affinity
  */
-import { readObjects, readText } from "../../../lib/json-merge.ts";
 import type { Claim, ClusterNode, Volume } from "../objects/cluster-objects.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { matchesNodeTerm } from "../objects/selectors.ts";
 import { hasPersistentState } from "../objects/persistent-state.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 /** The scheduler writes this annotation on a claim whose volume is provisioned on the node of its first pod. */
 export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";
@@ -30,7 +30,7 @@ export function listOriginalClaims(
 }
 
 const isFromTemplate = ({ dataVolumeTemplates }: GuestSource, name: string | undefined): boolean =>
-  dataVolumeTemplates.some((template) => readText(template, "metadata", "name") === name);
+  dataVolumeTemplates.some((template) => asText(template.metadata?.name) === name);
 
 /** The node on which a claim was last used, or is about to be used; undefined if unknown. */
 export function findLastNode(claims: readonly Claim[]): string | undefined {
@@ -51,7 +51,7 @@ export function findUnreachable(observed: Observed, claims: readonly Claim[], no
 }
 
 function isReachable(observed: Observed, claim: Claim, node: ClusterNode): boolean {
-  const volumeName = readText(claim.spec, "volumeName");
+  const volumeName = asText(claim.spec?.volumeName);
   if (volumeName === undefined) {
     const selected = readSelectedNode(claim);
     return selected === undefined || selected === node.metadata.name;
@@ -61,7 +61,7 @@ function isReachable(observed: Observed, claim: Claim, node: ClusterNode): boole
 
 /** A volume that is not known counts as accessible. */
 export function canAccessVolume(node: ClusterNode, volume: Volume | undefined): boolean {
-  const terms = readObjects(volume?.spec, "nodeAffinity", "required", "nodeSelectorTerms");
+  const terms = volume?.spec?.nodeAffinity?.required?.nodeSelectorTerms ?? [];
   return terms.length === 0 || terms.some((term) => matchesNodeTerm(node, term));
 }
 

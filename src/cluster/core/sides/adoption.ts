@@ -17,9 +17,9 @@ import {
   isSameJson,
   type Json,
   mergeJson,
-  readObject,
-  readText,
   parseJsonObject,
+  asText,
+  asObject,
 } from "../../../lib/json-merge.ts";
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { type AdoptedSpec, DEFERRED_ANNOTATION, deferEdit, readEditedSpec } from "../guest/deferred-edit.ts";
@@ -34,6 +34,7 @@ import { encodeInstance } from "../guest/replica-template.ts";
 import { decideIdleStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
 import { collapseSpec } from "../objects/spec-expansion.ts";
 import { RESIZED_ANNOTATION } from "../guest/resized-spec.ts";
+import type { VmSpec } from "../../../api/kube-types.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
@@ -138,8 +139,8 @@ export function planReservationRenewal({ nowMs }: Observed, source: GuestSource)
     : patchAnyVersion(source.virtualMachine, { metadata: { annotations }, spec: { runStrategy: "Manual" } });
 }
 
-const autoStarts = (spec: Json): boolean =>
-  spec["running"] === true || ["Always", "RerunOnFailure", "Once"].includes(readText(spec, "runStrategy") ?? "");
+const autoStarts = (spec: VmSpec): boolean =>
+  spec.running === true || ["Always", "RerunOnFailure", "Once"].includes(asText(spec.runStrategy) ?? "");
 
 type Adopted = { readonly side: PairSide; readonly shape: VmiShape | undefined };
 
@@ -187,21 +188,21 @@ function encodeAdopted(
   adopted: { side: PairSide; shape: VmiShape },
 ): AdoptedSpec {
   const { virtualMachine } = context.source;
-  const spec = virtualMachine === undefined ? {} : readEditedSpec(virtualMachine);
+  const spec: VmSpec = virtualMachine === undefined ? {} : readEditedSpec(virtualMachine);
   const {
     labels,
     annotations,
     spec: instance,
   } = encodeInstance(buildReplicaTemplate(context, view), buildReplicaOptions(adopted, new Map()));
-  const template = readObject(spec, "template");
+  const template = asObject(spec.template);
   // These maps replace the template's, so that removed keys stay removed.
-  const metadata = { ...readObject(template, "metadata"), labels, annotations };
+  const metadata = { ...asObject(template.metadata), labels, annotations };
   const desired = { ...omitRunning(spec), template: { ...template, metadata, spec: instance } };
   return { spec: collapseSpec(desired, spec, context.source.expansion), instance };
 }
 
 /** The deprecated field `running` and runStrategy are mutually exclusive. */
-const omitRunning = (spec: Json): Json =>
+const omitRunning = (spec: VmSpec): Json =>
   Object.fromEntries(Object.entries(spec).filter(([field]) => field !== "running"));
 
 function planPatch(
@@ -226,7 +227,7 @@ function planPatch(
 }
 
 /** The patch that undoes the adoption. A later change may touch more fields than the first one; `known` undoes the first one. */
-function encodeOriginal(spec: Json, desired: Json, known: string | undefined): Json {
+function encodeOriginal(spec: VmSpec, desired: Json, known: string | undefined): Json {
   const undo = known === undefined ? undefined : parseJsonObject(known);
   const before =
     undo === undefined
@@ -237,16 +238,16 @@ function encodeOriginal(spec: Json, desired: Json, known: string | undefined): J
 }
 
 /** Carries the owner's edit of the liveness probe into `original`. An adopted template has no probe, so any is an edit. */
-function withEditedProbe(original: Json, spec: Json): Json {
-  const { livenessProbe } = readObject(spec, "template", "spec");
-  const template = readObject(original, "template");
+function withEditedProbe(original: VmSpec, spec: VmSpec): Json {
+  const { livenessProbe } = asObject(spec.template?.spec);
+  const template = asObject(original.template);
   return livenessProbe === undefined
     ? original
-    : { ...original, template: { ...template, spec: { ...readObject(template, "spec"), livenessProbe } } };
+    : { ...original, template: { ...template, spec: { ...asObject(template.spec), livenessProbe } } };
 }
 
 /** Turns Halted into Manual: a VM that was stopped at its adoption runs when it is released, and Halted would stop it. */
-function avoidHalt(spec: Json): Json {
+function avoidHalt(spec: VmSpec): Json {
   const { running, ...others } = spec;
   const wasStopped = running === false || others["runStrategy"] === "Halted";
   return wasStopped ? { ...others, runStrategy: "Manual" } : spec;
@@ -267,7 +268,7 @@ function withVersion(patch: Json, resourceVersion: string | undefined): Json {
 
 /** Prevents KubeVirt from creating another VMI from the adopted template. Returns undefined if no start is pending. */
 export function planNoRestart(virtualMachine: VirtualMachine): Action | undefined {
-  const isStartPending = readText(virtualMachine.spec, "runStrategy") === "Once";
+  const isStartPending = virtualMachine.spec?.runStrategy === "Once";
   return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
@@ -343,15 +344,15 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
 }
 
 /** Drops Twinrun's keys from the undo patch. Users control its annotation, but the operator applies it with its own permissions. */
-function dropTwinrunKeys(patch: Json): Json {
-  const metadata = readObject(patch, "template", "metadata");
+function dropTwinrunKeys(patch: VmSpec): Json {
+  const metadata = asObject(patch.template?.metadata);
   const dropped = Object.entries(metadata).map(([field, values]) => {
     const names = isJson(values) ? Object.keys(values).filter((name) => name.startsWith("twinrun.dev/")) : [];
     return [field, isJson(values) ? { ...values, ...Object.fromEntries(names.map((name) => [name, null])) } : values];
   });
   return dropped.length === 0
     ? patch
-    : { ...patch, template: { ...readObject(patch, "template"), metadata: Object.fromEntries(dropped) as Json } };
+    : { ...patch, template: { ...asObject(patch.template), metadata: Object.fromEntries(dropped) as Json } };
 }
 
 /** Releases the VMI. Its shape and the hook's label stay: the hook runs again on a migration's target, and has to refuse it. */

@@ -6,7 +6,6 @@ import { parsePin } from "../../../api/pinned-machine.ts";
 import { formatReleaseCommand, type RetiredNote } from "../../../api/retired-volumes.ts";
 import { distinctSideName } from "../../../api/guest-names.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
-import { readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes, listWritableVolumes } from "../guest/guest-source.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
@@ -31,6 +30,7 @@ import {
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { findMissingData } from "../pair/claim-holder.ts";
+import { asObjects, asText } from "../../../lib/json-merge.ts";
 
 type DetachedVolume = {
   readonly side: PairSide;
@@ -84,7 +84,7 @@ function listCandidates(
   disk: string,
 ): readonly StoredVolume[] {
   const listOwnNames = (): readonly (string | undefined)[] => [
-    ...readObjects(parsePin(pair.metadata.annotations).template, "spec", "volumes")
+    ...asObjects(parsePin(pair.metadata.annotations).template?.spec?.volumes)
       .filter((volume) => readItemName(volume) === disk)
       .map(claimNameOf),
     readHardware(buildResizedSpec(observed, { disks: [{ name: disk, size: "1Gi", state: "Present" }] })).disks.find(
@@ -213,11 +213,11 @@ function findUnfilledDisk(
   }
   const volume = listWritableVolumes(source).find((each) => readItemName(each) === disk);
   const claim = volume && claimNameOf(volume);
-  const template = source.dataVolumeTemplates.find((each) => readText(each, "metadata", "name") === claim);
+  const template = source.dataVolumeTemplates.find((each) => asText(each.metadata?.name) === claim);
   // A disk that only `spec.hardware` adds is empty on both sides.
   const mayHaveData =
     claim !== undefined &&
-    readPath(template, "spec", "source", "blank") === undefined &&
+    template?.spec?.source?.blank === undefined &&
     readHardware(buildResizedSpec(observed)).disks.some(({ name }) => name === disk);
   return mayHaveData
     ? `disk ${disk} is new or was read-only, and its data is on ${peer.node}; switch over to that node first`

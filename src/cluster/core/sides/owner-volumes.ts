@@ -6,14 +6,14 @@
 import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
 import { isIntactClaim } from "../objects/cluster-objects.ts";
 import type { Survivor } from "../objects/deletion-rule.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
-import { readText } from "../../../lib/json-merge.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import { STATE_VOLUME } from "../objects/persistent-state.ts";
 import { listSideState } from "./state-claims.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
 type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
@@ -21,7 +21,7 @@ type WritableClaim = { readonly volume: string; readonly name: string; readonly 
 /** Includes the firmware state: a boot with an empty TPM would overwrite the keys on the other side. */
 export function listWritableClaims(context: GuestContext, side: PairSide): readonly WritableClaim[] {
   const { observed, source, identity } = context;
-  const written = listWritableVolumes(source).map((volume) => readText(volume, "name"));
+  const written = listWritableVolumes(source).map((volume) => asText(volume.name));
   const disks = listSideVolumes(source, side, identity.namespace)
     .filter(({ volume }) => written.includes(volume))
     .map(({ volume, claim: name }) => ({ volume, name, claim: observed.findClaim(name) }));

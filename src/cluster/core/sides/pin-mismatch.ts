@@ -4,13 +4,13 @@
  * the current pin, so a replica is not replaced in a loop, whatever QEMU makes of it.
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { readText } from "../../../lib/json-merge.ts";
 import { DEFERRED_MARK } from "../guest/deferred-edit.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { listOtherNetworks } from "../guest/pinned-template.ts";
 import { findRunningSide } from "../guest/power-view.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 const readDescription = ({ metadata }: Vmi): string | undefined =>
   metadata.annotations?.[vmiAnnotations.runningMachine];
@@ -26,7 +26,7 @@ export function findStandbyMismatch(context: GuestContext, view: PairView, side:
   // KubeVirt may copy an edited network to a running VMI, whose pod stays where it is.
   const [network] = isKnownUnedited(vmi) ? [] : listOtherNetworks(context.source.spec, vmi, context.identity.namespace);
   if (network !== undefined) {
-    return `its interface ${readText(network, "name") ?? ""} is on another network than that of the running VM`;
+    return `its interface ${asText(network.name) ?? ""} is on another network than that of the running VM`;
   }
   // Only in FaultTolerant mode has a standby in sync loaded the primary's state.
   const isProven = view.isInSync && view.pair.spec.mode === "FaultTolerant";

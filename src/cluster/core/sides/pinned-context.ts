@@ -9,7 +9,7 @@
 import { type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
 import { MACHINE_DIFFERS_MESSAGE, parseRunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
 import { distinctSideName } from "../../../api/guest-names.ts";
-import { type Json, mergeJson, readObjects } from "../../../lib/json-merge.ts";
+import { type Json, mergeJson, asObjects } from "../../../lib/json-merge.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes, findAnySource } from "../guest/guest-source.ts";
 import { hasNoQemu, pinRunningMachine, withDescription } from "../guest/machine-pinning.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
@@ -30,6 +30,7 @@ import { decideFallback } from "./edit-rollback.ts";
 import { buildReplicaOptions, buildReplicaTemplate } from "./side-template.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { identifyGuest } from "../guest/guest-identity.ts";
+import type { InstanceTemplate } from "../../../api/kube-types.ts";
 
 /** Replaces the source of `context` with that of the machine that runs. */
 export function pinContext(context: GuestContext, view: PairView | undefined): GuestContext {
@@ -82,11 +83,11 @@ function decideTemplate({ source, identity }: GuestContext, view: PairView, stor
 }
 
 /** Updates the pin when a VirtualMachine is given a replica's claims. It has the same disks as before, so that is no edit. */
-function followHandover(template: Json, source: GuestSource, { sides }: PairView): Json {
+function followHandover(template: InstanceTemplate, source: GuestSource, { sides }: PairView): Json {
   const given = listClaimVolumes(source).filter((volume) =>
     sides.some((side) => !side.isOrigin && claimNameOf(volume) === distinctSideName(readItemName(volume), side)),
   );
-  const volumes = readObjects(template, "spec", "volumes").map(
+  const volumes = asObjects(template.spec?.volumes).map(
     (volume) => given.find((each) => readItemName(each) === readItemName(volume)) ?? volume,
   );
   return given.length === 0 || sides.some(({ isOrigin }) => isOrigin)

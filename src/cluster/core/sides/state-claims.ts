@@ -5,7 +5,6 @@
  */
 import { readFirmwareSettings } from "../../../api/firmware-settings.ts";
 import { sideName } from "../../../api/guest-names.ts";
-import { readObject, readText } from "../../../lib/json-merge.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import type { PairSide } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
@@ -17,6 +16,7 @@ import type { GuestContext } from "../pair/pair-spec.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import type { VolumeInput, VolumePlan } from "./volumes.ts";
+import { asObject, asText } from "../../../lib/json-merge.ts";
 
 /** The state needs 1 MiB, but XFS needs 300. */
 const CLAIM_SIZE = "512Mi";
@@ -32,7 +32,7 @@ const endsWithInstance = ({ metadata }: Claim): boolean =>
 /** 0.1.0 refused a TPM, and left the claim for UEFI variables to KubeVirt, which deleted it with the VMI. */
 const mayPredateClaim = ({ observed: { pair }, source }: GuestContext, side: PairSide): boolean =>
   !side.isVirtualMachine &&
-  !readFirmwareSettings(readObject(source.spec, "domain")).hasTpm &&
+  !readFirmwareSettings(asObject(source.spec.domain)).hasTpm &&
   (pair && parseNotes(pair))?.claims?.[side.node]?.[STATE_VOLUME] === undefined;
 
 /**
@@ -122,8 +122,8 @@ function findDiskClass(observed: Observed, { source, identity, side, peer }: Vol
   return [side, peer]
     .flatMap((each) => listSideVolumes(source, each, identity.namespace))
     .flatMap(({ claim, template }) => [
-      readText(observed.findClaim(claim), "spec", "storageClassName"),
-      ...["storage", "pvc"].map((field) => readText(template, "spec", field, "storageClassName")),
+      asText(observed.findClaim(claim)?.spec?.storageClassName),
+      ...[template?.spec?.storage, template?.spec?.pvc].map((each) => asText(each?.storageClassName)),
     ])
     .find((name) => name !== undefined);
 }

@@ -17,9 +17,8 @@ import {
   type Json,
   mergeJson,
   parseJsonObject,
-  readObjects,
-  readPath,
-  readText,
+  asObjects,
+  asText,
 } from "../../../lib/json-merge.ts";
 import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 import { DEFERRED_ANNOTATION, readEditedSpec } from "../../../cluster/core/guest/deferred-edit.ts";
@@ -47,6 +46,7 @@ import { continuesPeer } from "../retirement/volume-disposal.ts";
 import type { VolumeMove, PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { listOwnedVolumes } from "../../../cluster/core/sides/volumes.ts";
+import type { VmSpec } from "../../../api/kube-types.ts";
 
 /**
  * True if an adopted VM has left its VirtualMachine's volumes for good. Volumes that an override has retired do not count, because
@@ -99,7 +99,7 @@ export function findHandoverWait(context: GuestContext, view: PairView): Handove
 
 /** Returns why a stopped VM has to start first. Only an engine can copy UEFI variables, which KubeVirt stores by VMI name. */
 function findStoppedBlocker(context: GuestContext, view: PairView, heir: PairSide): string | undefined {
-  const hasVariables = readPath(context.source.spec, "domain", "firmware", "bootloader", "efi", "persistent") === true;
+  const hasVariables = context.source.spec.domain?.firmware?.bootloader?.efi?.persistent === true;
   const lacksClaim = findMissingData(context.observed, view, heir, view.notes.resize?.applied) !== undefined;
   const needsStart = hasVariables || lacksClaim || heir !== findOwnerSide(view) || hasLostData(context, view, heir);
   return needsStart ? "run kubectl twinrun start" : undefined;
@@ -216,12 +216,12 @@ function planVmClaims({ observed, source }: GuestContext, vm: VirtualMachine, he
 }
 
 /** Replaces volumes, and drops their DataVolume templates: KubeVirt rejects one that no volume refers to. */
-function replaceClaims(vmSpec: Json, replacements: readonly Json[]): Json {
-  const volumes = readObjects(vmSpec, "template", "spec", "volumes").map(
+function replaceClaims(vmSpec: VmSpec, replacements: readonly Json[]): Json {
+  const volumes = asObjects(vmSpec.template?.spec?.volumes).map(
     (volume) => replacements.find((each) => readItemName(each) === readItemName(volume)) ?? volume,
   );
-  const templates = readObjects(vmSpec, "dataVolumeTemplates").filter((template) =>
-    volumes.some((volume) => claimNameOf(volume) === readText(template, "metadata", "name")),
+  const templates = asObjects(vmSpec.dataVolumeTemplates).filter((template) =>
+    volumes.some((volume) => claimNameOf(volume) === asText(template.metadata?.name)),
   );
   return volumes.length === 0
     ? vmSpec

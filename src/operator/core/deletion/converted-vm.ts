@@ -14,11 +14,10 @@ import {
   diffJson,
   isSameJson,
   type Json,
-  readPath,
   parseJsonObject,
   mergeJson,
-  readObjects,
-  readText,
+  asObjects,
+  asText,
 } from "../../../lib/json-merge.ts";
 import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
@@ -42,6 +41,7 @@ import { encodeFirmware, encodeNetworks } from "../../../cluster/core/guest/repl
 import { readTemplateSpec } from "../../../cluster/core/guest/resized-spec.ts";
 import { readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
+import type { InstanceSpec } from "../../../api/kube-types.ts";
 
 /** Until the conversion is complete. The chart's policy guest-marks denies the start of a VirtualMachine that has it. */
 const RECORD_ANNOTATION = "twinrun.dev/conversion";
@@ -101,8 +101,7 @@ export function nameConvertedVm(observed: Observed, view: PairView | undefined):
   if (view === undefined) {
     return previous?.convertsTo ?? (isTerminating(protectedVm) ? undefined : protectedVm.metadata.name);
   }
-  const efi = ["spec", "domain", "firmware", "bootloader", "efi", "persistent"];
-  return readPath(findSourceInUse(observed), ...efi) === true
+  return findSourceInUse(observed)?.spec.domain?.firmware?.bootloader?.efi?.persistent === true
     ? findSurvivingSide(observed, view).vmiName.name
     : protectedVm.metadata.name;
 }
@@ -160,7 +159,7 @@ export function planConvertedVm(observed: Observed, view: PairView | undefined, 
 const chooseRunStrategy = ({ protectedVm }: Observed): ConversionRecord["runStrategy"] =>
   protectedVm.spec.runStrategy === "Always" ? "Always" : "RerunOnFailure";
 
-type DesiredVm = { readonly name: string; readonly spec: Json; readonly record: ConversionRecord };
+type DesiredVm = { readonly name: string; readonly spec: InstanceSpec; readonly record: ConversionRecord };
 
 /** Creates the VirtualMachine, or updates it: it is outdated if a stopped VM was started again before its pair was deleted. */
 function planWrite(observed: Observed, { name, spec, record }: DesiredVm): Action {
@@ -244,7 +243,7 @@ function planStateTransfer(observed: Observed, { virtualMachine, record }: Pendi
   return actions.length === 0 ? undefined : { tag: "remove", actions, message };
 }
 
-type ConvertedSpec = { readonly spec: Json; readonly claims: string[] };
+type ConvertedSpec = { readonly spec: InstanceSpec; readonly claims: string[] };
 
 /** The operator creates the VirtualMachine with its own permissions, so a template must not set Twinrun's keys through it. */
 const omitReserved = (entries: Json): Json =>
@@ -257,12 +256,12 @@ const omitReserved = (entries: Json): Json =>
 function encodeConvertedSpec(observed: Observed, source: GuestSource, side: PairSide | undefined): ConvertedSpec {
   const identity = identifyGuest(observed);
   const existing = side === undefined ? [] : listExistingVolumes(observed, source, side);
-  const volumes = readObjects(source.spec, "volumes").map(
+  const volumes = asObjects(source.spec.volumes).map(
     (volume) => existing.find((each) => readItemName(each) === readItemName(volume)) ?? volume,
   );
   // KubeVirt creates the volumes that the guest has not needed yet.
   const dataVolumeTemplates = source.dataVolumeTemplates.filter((template) =>
-    volumes.some((each) => !existing.includes(each) && claimNameOf(each) === readText(template, "metadata", "name")),
+    volumes.some((each) => !existing.includes(each) && claimNameOf(each) === asText(template.metadata?.name)),
   );
   const { interfaces, networks } = encodeNetworks(source.spec, identity, { isInOwnNamespace: true, mode: "Sidecar" });
   const domain = { firmware: encodeFirmware(source, identity.uid), devices: { interfaces } };

@@ -8,7 +8,7 @@
  * protection until a resync ends, so VMs take turns (planned-work.ts). A lost replica is replaced at once (side-replacement.ts).
  *
  * A move's progress is not stored, only its turn. One that another operation holds back therefore just ends: its successor becomes
- * garbage, and it begins again if it is still requested. A deletion ends it for good, and takes the replicas that the GuestPair names.
+ * garbage, and it begins again if it is still requested. A deletion ends it for good, and takes the replicas in the GuestPair.
  */
 import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { findGenerationConflict, findOutdatedRecord } from "../../../cluster/core/guest/replica-conflict.ts";

@@ -10,10 +10,9 @@ import { findRunningSide, isStopRequested } from "../../../cluster/core/guest/po
 import { hasPowerRequest } from "./power-state.ts";
 import { parseLivenessProbe, usesNetwork } from "../../../api/liveness-probe.ts";
 import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
-import { readPath } from "../../../lib/json-merge.ts";
-import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 const REQUEST_PREFIX = "liveness-probe/";
 
@@ -82,8 +81,7 @@ export function planLivenessNote(
 ): GuestNotes["liveness"] {
   // The adoption has moved the probe into the patch that undoes it.
   const livenessProbe =
-    spec["livenessProbe"] ??
-    (virtualMachine && readPath(readOriginalSpec(virtualMachine), "template", "spec", "livenessProbe"));
+    spec.livenessProbe ?? (virtualMachine && readOriginalSpec(virtualMachine).template?.spec?.livenessProbe);
   const { probe } = parseLivenessProbe({ ...spec, livenessProbe });
   if (probe === undefined) {
     return undefined;

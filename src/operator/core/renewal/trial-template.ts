@@ -8,7 +8,7 @@
  */
 import { macOf, sideName, sideSuffix, trialGuestOf } from "../../../api/guest-names.ts";
 import { TRIAL_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { type Json, mergeJson, asObjects, asText, asObject } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { claimNameOf } from "../../../cluster/core/guest/guest-source.ts";
@@ -18,6 +18,7 @@ import {
   type ReplicaOptions,
   type ReplicaTemplate,
 } from "../../../cluster/core/guest/replica-template.ts";
+import { type InstanceSpec, listInstanceInterfaces, listInstanceDisks } from "../../../api/kube-types.ts";
 
 /** KubeVirt adds the overhead of QEMU and the launcher. */
 const REQUESTS: Readonly<Record<string, string>> = { cpu: "100m", memory: "64Mi" };
@@ -31,8 +32,8 @@ export const trialNameOf = ({ namespace, name, uid }: GuestIdentity): ObjectName
 /** `standbyUid` is that of the VMI which the successor would replace. */
 export function encodeTrialVmi(template: ReplicaTemplate, standby: ReplicaOptions, standbyUid: string): ClusterObject {
   const { identity, source } = template;
-  const claims = readObjects(source.spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined);
-  const volumes = new Map(claims.map((each) => [readText(each, "name") ?? "", { emptyDisk: { capacity: "16Mi" } }]));
+  const claims = asObjects(source.spec.volumes).filter((volume) => claimNameOf(volume) !== undefined);
+  const volumes = new Map(claims.map((each) => [asText(each.name) ?? "", { emptyDisk: { capacity: "16Mi" } }]));
   const replica = encodeVmi(
     { ...template, source: { ...source, labels: { [TRIAL_LABEL]: standbyUid } } },
     { ...standby, vmi: trialNameOf(identity), isSecond: false, volumes },
@@ -42,14 +43,14 @@ export function encodeTrialVmi(template: ReplicaTemplate, standby: ReplicaOption
   return { ...replica, metadata: { ...metadata, annotations }, spec: encodeTrialSpec(spec, identity) };
 }
 
-function encodeTrialSpec(spec: Json, { uid }: GuestIdentity): Json {
-  const interfaces = readObjects(spec, "domain", "devices", "interfaces").map((device) => ({
+function encodeTrialSpec(spec: InstanceSpec, { uid }: GuestIdentity): Json {
+  const interfaces = listInstanceInterfaces(spec).map((device) => ({
     ...device,
-    macAddress: macOf(uid, `trial/${readText(device, "name") ?? ""}`),
+    macAddress: macOf(uid, `trial/${asText(device.name) ?? ""}`),
   }));
   // An empty disk is a qcow2 image, which libvirt does not share.
-  const disks = readObjects(spec, "domain", "devices", "disks").map((disk) => mergeJson(disk, { shareable: null }));
-  const hasEfi = readPath(spec, "domain", "firmware", "bootloader", "efi") !== undefined;
+  const disks = listInstanceDisks(spec).map((disk) => mergeJson(disk, { shareable: null }));
+  const hasEfi = spec.domain?.firmware?.bootloader?.efi !== undefined;
   return mergeJson(spec, {
     hostname: null,
     subdomain: null,
@@ -63,7 +64,7 @@ function encodeTrialSpec(spec: Json, { uid }: GuestIdentity): Json {
     domain: {
       cpu: { dedicatedCpuPlacement: null, isolateEmulatorThread: null, numa: null, realtime: null },
       memory: { hugepages: null },
-      resources: { requests: encodeRequests(readObject(spec, "domain", "resources", "limits")) },
+      resources: { requests: encodeRequests(asObject(spec.domain?.resources?.limits)) },
       firmware: hasEfi ? { bootloader: { efi: { persistent: null } } } : undefined,
       devices: { interfaces, disks },
     },
@@ -73,7 +74,7 @@ function encodeTrialSpec(spec: Json, { uid }: GuestIdentity): Json {
 /** The limits stay, because a quota may require them and KubeVirt refuses one below the VM's memory. */
 function encodeRequests(limits: Json): Json {
   const entries = Object.entries(REQUESTS).map(([resource, request]) => {
-    const limit = readText(limits, resource);
+    const limit = asText(limits[resource]);
     const isAbove = (parseQuantity(request) ?? 0) > (parseQuantity(limit ?? request) ?? Infinity);
     return [resource, isAbove ? limit : request] as const;
   });

@@ -11,7 +11,7 @@
  */
 import { DISK_BYTES_MAX } from "../../../api/hardware-limits.ts";
 import type { HardwareStatus } from "../../../api/hardware-spec.ts";
-import { readPath, readText } from "../../../lib/json-merge.ts";
+import { readPath } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { formatSize } from "../../../lib/size.ts";
 import type { DiskSize } from "../../../replication/core/assignment.ts";
@@ -83,9 +83,8 @@ export const readDiskBytes = (
   (primary && findReport(primary, id)?.bytes) ?? previous?.hardware?.disks?.find(({ name }) => name === id)?.bytes;
 
 const requestOf = ({ object }: DiskClaim): number =>
-  parseQuantity(readText(object, "spec", "resources", "requests", "storage") ?? "") ?? 0;
-const capacityOf = ({ object }: DiskClaim): number =>
-  parseQuantity(readText(object, "status", "capacity", "storage") ?? "") ?? 0;
+  parseQuantity(object?.spec?.resources?.requests?.["storage"] ?? "") ?? 0;
+const capacityOf = ({ object }: DiskClaim): number => parseQuantity(object?.status?.capacity?.["storage"] ?? "") ?? 0;
 const isOwnRequest = (claim: DiskClaim): boolean =>
   parseQuantity(claim.object?.metadata.annotations?.[REQUESTED_ANNOTATION] ?? "") === requestOf(claim);
 const modeOf = ({ object }: DiskClaim): string | undefined => object?.spec?.volumeMode;

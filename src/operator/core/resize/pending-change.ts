@@ -2,7 +2,7 @@
 import { DISK_BYTES_MAX, POD_NETWORK } from "../../../api/hardware-limits.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { applyMasquerade } from "../../../api/pod-network.ts";
-import { isSameJson, type Json, readText } from "../../../lib/json-merge.ts";
+import { isSameJson, type Json, asText } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { findNetworkChangeRefusal } from "../../../cluster/core/guest/guest-networks.ts";
 import { type GuestSource, listWritableVolumes, readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
@@ -20,6 +20,7 @@ import { findRestartBlocker } from "../../../cluster/core/sides/start-check.ts";
 import { findAttachProblem } from "../../../cluster/core/sides/detached-volumes.ts";
 import { planAddedClaims } from "./added-claims.ts";
 import { findChangedClaim, planAttachedClaims } from "./attached-claims.ts";
+import type { VmSpec } from "../../../api/kube-types.ts";
 
 export type PendingChange = {
   /** Empty if no restart is needed. */
@@ -57,7 +58,7 @@ export function findPendingChange(context: GuestContext, view: PairView): Pendin
     : { changes, ...checkChange(context, view, spec) };
 }
 
-function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<PendingChange, "changes"> {
+function checkChange(context: GuestContext, view: PairView, spec: VmSpec): Omit<PendingChange, "changes"> {
   const { observed, source } = context;
   const { pendingExpansion: result } = observed;
   if (result !== undefined && result.tag !== "expanded") {
@@ -76,8 +77,8 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
   return plans.find((plan) => plan.problem !== undefined) ?? { actions: plans.flatMap(({ actions }) => actions) };
 }
 
-function findInvalidSize(spec: Json, { cpus, memory, instancetype }: HardwareSpec = {}): string | undefined {
-  if (spec["instancetype"] === undefined) {
+function findInvalidSize(spec: VmSpec, { cpus, memory, instancetype }: HardwareSpec = {}): string | undefined {
+  if (spec.instancetype === undefined) {
     return instancetype === undefined
       ? undefined
       : "spec.hardware.instancetype: the VM has no instance type; set cpus and memory instead";
@@ -87,7 +88,7 @@ function findInvalidSize(spec: Json, { cpus, memory, instancetype }: HardwareSpe
     : "spec.hardware: the VM's instance type sets its CPUs and memory; set instancetype instead";
 }
 
-function findInvalidDevice(spec: Json, { disks = [], interfaces = [] }: HardwareSpec = {}): string | undefined {
+function findInvalidDevice(spec: VmSpec, { disks = [], interfaces = [] }: HardwareSpec = {}): string | undefined {
   const hardware = readHardware(spec);
   const growable = listWritableVolumes(readGuestSource(spec, undefined)).map(readItemName);
   const present = disks.filter(({ state }) => state !== "Absent");
@@ -137,12 +138,11 @@ function findUnfitNode(observed: Observed, view: PairView, next: GuestSource): s
 
 function findSmallNode({ sides }: PairView, { spec }: GuestSource): string | undefined {
   const memory = readMemorySize(spec) ?? "";
-  const pageSize = readText(spec, "domain", "memory", "hugepages", "pageSize");
+  const pageSize = asText(spec.domain?.memory?.hugepages?.pageSize);
   const resource = pageSize === undefined ? "memory" : `hugepages-${pageSize}`;
   const small = sides.find(
     ({ state }) =>
-      (parseQuantity(readText(state.node, "status", "allocatable", resource) ?? "") ?? Infinity) <
-      (parseQuantity(memory) ?? 0),
+      (parseQuantity(state.node?.status?.allocatable?.[resource] ?? "") ?? Infinity) < (parseQuantity(memory) ?? 0),
   );
   return small && `spec.hardware: node ${small.node} cannot allocate ${memory} of ${resource}; request less`;
 }

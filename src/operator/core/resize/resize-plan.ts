@@ -7,7 +7,6 @@
  * operation has the disks (`isUnblocked`). At `restartAt` it also needs a standby that is in sync.
  */
 import type { HardwareStatus } from "../../../api/hardware-spec.ts";
-import { readText } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { listAttachedClaims, buildResizedSpec, planVmRewrite } from "../../../cluster/core/guest/resized-spec.ts";
 import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
@@ -22,6 +21,7 @@ import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
 import { findPendingChange } from "./pending-change.ts";
 import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";
 import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 type Progress = Pick<HardwareStatus, "phase" | "message">;
 
@@ -150,7 +150,7 @@ function describeHardware(
   const { cpus, memory, disks, nics } = readHardware({ template: { spec: source.spec } });
   const growable = listWritableVolumes(source).map(readItemName);
   const instancetype =
-    source.expansion && readText(buildResizedSpec(observed, view.notes.resize?.applied), "instancetype", "name");
+    source.expansion && asText(buildResizedSpec(observed, view.notes.resize?.applied).instancetype?.name);
   const bytesOf = (name: string): number | undefined =>
     growable.includes(name) ? readDiskBytes(context, view, name) : undefined;
   const attached = listAttachedClaims(view.notes.resize?.applied);

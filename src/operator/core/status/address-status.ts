@@ -3,9 +3,9 @@ import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { VM_ADDRESSES_MAX } from "../../../api/vm-addresses.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { readObjects, readText } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { findNetworkAddress } from "../../../monitoring/core/probing/probed-guest.ts";
+import { asObjects, asText } from "../../../lib/json-merge.ts";
 
 type Inputs = Pick<Observed, "protectedVm" | "previous">;
 
@@ -15,9 +15,9 @@ export function encodeVmAddresses(observed: Inputs, running: Vmi | undefined): P
   if (running === undefined) {
     return omitUndefined({ addresses: previous.addresses });
   }
-  const addresses = readObjects(running.spec, "networks")
+  const addresses = asObjects(running.spec?.networks)
     .flatMap((network) => {
-      const known = previous.addresses?.find((each) => each.network === readText(network, "name"));
+      const known = previous.addresses?.find((each) => each.network === asText(network.name));
       return findNetworkAddress({ protectedVm, known }, network, { running, instances: [] }) ?? [];
     })
     .slice(0, VM_ADDRESSES_MAX);

@@ -10,7 +10,7 @@ import {
 } from "../../../api/conditions.ts";
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { type ProtectedVmSpec, type ProtectedVmStatus, protectedVmResource } from "../../../api/protected-vm.ts";
-import { isSameJson, readText } from "../../../lib/json-merge.ts";
+import { isSameJson, asText } from "../../../lib/json-merge.ts";
 import type { PairReport } from "../../../cluster/core/objects/cluster-objects.ts";
 import { evaluateComponents, listFaultEvents } from "./fault-report.ts";
 import { summarizeCpu } from "../../../cluster/core/objects/cpu-summary.ts";
@@ -424,7 +424,7 @@ function listMoveEvents(
     const message = formatFailover(lastFailover, primary?.node ?? "the standby", mode);
     return [{ type: "Warning", reason: "TookOver", message }];
   }
-  const [before, now] = [readText(previous, "primary", "node"), primary?.node];
+  const [before, now] = [asText(previous?.primary?.node), primary?.node];
   const hasMoved = before !== undefined && now !== undefined && before !== now;
   return hasMoved ? [{ type: "Normal", reason: "ChangedSides", message: `the VM runs on ${now} now` }] : [];
 }

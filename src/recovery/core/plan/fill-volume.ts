@@ -11,7 +11,6 @@ import { deleteVolume } from "../../../cluster/core/sides/volumes.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
-import { readText } from "../../../lib/json-merge.ts";
 import type {
   Claim,
   ClusterObject,
@@ -30,6 +29,7 @@ import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { FIRMWARE_CLAIM_BYTES } from "../../../api/firmware-settings.ts";
 import { STATE_CLAIM_LABEL } from "../../../cluster/core/objects/persistent-state.ts";
 import { encodeNodeAffinity } from "../../../cluster/core/objects/node-affinity.ts";
+import { asText } from "../../../lib/json-merge.ts";
 
 export type VolumeFillPlan = {
   readonly actions: readonly Action[];
@@ -142,7 +142,7 @@ function formatWaitingReason(pod: LauncherPod | undefined): string {
 
 function planMove(observed: Observed, options: FillSpec, { filler, target, source }: FillObjects): VolumeFillPlan {
   const { disk } = options;
-  const volume = readText(source?.spec, "volumeName");
+  const volume = asText(source?.spec?.volumeName);
   if (source === undefined || volume === undefined) {
     // The claim was deleted, along with its data.
     return { actions: [removePod(filler)], filledBytes: 0, waitsFor: `disk ${disk.name} to be read once more` };

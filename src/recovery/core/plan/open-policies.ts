@@ -3,28 +3,30 @@
  *
  * https://kubernetes.io/docs/concepts/services-networking/network-policies/
  */
-import { type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { Unchecked, LabelSelector } from "../../../api/kube-types.ts";
+import { asObject, asObjects, asText, asStrings } from "../../../lib/json-merge.ts";
+
+type PolicySpec = Unchecked<{ ingress: object[]; egress: object[] }> & { readonly podSelector?: LabelSelector };
+type Labels = Readonly<Record<string, string>>;
 
 /** Finds the first policy that allows traffic to or from a pod with these labels. */
-export const findOpenPolicy = (
-  policies: readonly ClusterObject[],
-  labels: Readonly<Record<string, string>>,
-): ClusterObject | undefined =>
-  policies.find(({ spec }) => allowsTraffic(spec) && isSelected(readObject(spec, "podSelector"), labels));
+export const findOpenPolicy = (policies: readonly ClusterObject[], labels: Labels): ClusterObject | undefined =>
+  policies.find(({ spec = {} }) => isOpen(spec, labels));
 
-const allowsTraffic = (spec: Json | undefined): boolean =>
-  [...readRules(spec, "ingress"), ...readRules(spec, "egress")].length > 0;
-
-const readRules = (spec: Json | undefined, direction: "ingress" | "egress"): readonly Json[] =>
-  readObjects(spec, direction);
-
-function isSelected(selector: Json, labels: Readonly<Record<string, string>>): boolean {
-  const equal = Object.entries(readObject(selector, "matchLabels")).every(([name, value]) => labels[name] === value);
-  return equal && readObjects(selector, "matchExpressions").every((expression) => meetsExpression(expression, labels));
+function isOpen({ ingress, egress, podSelector }: PolicySpec, labels: Labels): boolean {
+  const { matchLabels, matchExpressions } = asObject(podSelector);
+  return (
+    asObjects(ingress).length + asObjects(egress).length > 0 &&
+    Object.entries(asObject(matchLabels)).every(([name, value]) => labels[name] === value) &&
+    asObjects(matchExpressions).every(
+      ({ key, operator, values }) =>
+        OPERATORS[asText(operator) ?? ""]?.(labels[asText(key) ?? ""], asStrings(values)) ?? true,
+    )
+  );
 }
 
-type Meets = (value: string | undefined, values: readonly unknown[]) => boolean;
+type Meets = (value: string | undefined, values: readonly string[]) => boolean;
 
 const OPERATORS: Readonly<Record<string, Meets>> = {
   In: (value, values) => value !== undefined && values.includes(value),
@@ -32,9 +34,3 @@ const OPERATORS: Readonly<Record<string, Meets>> = {
   Exists: (value) => value !== undefined,
   DoesNotExist: (value) => value === undefined,
 };
-
-function meetsExpression(expression: Json, labels: Readonly<Record<string, string>>): boolean {
-  const values = expression["values"];
-  const meets = OPERATORS[readText(expression, "operator") ?? ""];
-  return meets?.(labels[readText(expression, "key") ?? ""], Array.isArray(values) ? values : []) ?? true;
-}

@@ -6,7 +6,7 @@
  * cannot refer to a Secret, executable, node, volume or device of this cluster. Anything else goes in virtualMachineTemplate,
  * which is merged on top.
  */
-import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
+import { isJson, type Json, mergeJson, asObject, asText, asObjects } from "../../../lib/json-merge.ts";
 import type { RecoveredMachine, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { isFirmwareDisk, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 import { encodePersistentFirmware, readFirmwareSettings } from "../../../api/firmware-settings.ts";
@@ -14,21 +14,31 @@ import { parseLivenessProbe } from "../../../api/liveness-probe.ts";
 import { uuidOf } from "../../../api/guest-names.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { hasPersistentState } from "../../../cluster/core/objects/persistent-state.ts";
+import {
+  type VmSpec,
+  type InstanceSpec,
+  type InstanceTemplate,
+  type InstanceDomain,
+  type InstanceDisk,
+  type InstanceVolume,
+  listInstanceDisks,
+  type InstanceNetwork,
+  listInstanceInterfaces,
+} from "../../../api/kube-types.ts";
 
 export type RecoveredVmInput = {
   readonly stored: StoredGuest;
   /** The claim of each disk, by the disk's id. */
   readonly claims: ReadonlyMap<string, string>;
   /** The ProtectedVM's virtualMachineTemplate. */
-  readonly template: Json | undefined;
+  readonly template: { readonly spec?: VmSpec | null } | undefined;
   /** Set if the firmware state was restored into a claim. */
   readonly firmwareUuid?: string | undefined;
 };
 
 export type RecoveredVmSpec = {
   readonly labels: Readonly<Record<string, string>>;
-  /** The spec of a VirtualMachineInstance. */
-  readonly spec: Json;
+  readonly spec: InstanceSpec;
   /** Parts of the original VM that were not restored, for messages. */
   readonly omitted: readonly string[];
 };
@@ -59,20 +69,21 @@ export function toDiskNames(ids: readonly string[]): readonly string[] {
 export function buildRecoveredVmSpec({ stored, claims, template, firmwareUuid }: RecoveredVmInput): RecoveredVmSpec {
   const { machine } = stored.guest;
   const original = parseManifest(stored.guest.manifest);
-  const overrides = readObject(template, "spec", "template");
-  const spec = readObject(original, "spec");
+  const overrides = asObject(asObject(template?.spec).template);
+  const spec = asObject(original.spec);
+  const domain = asObject(spec.domain);
   const disks = buildDisks(stored, spec, claims);
   const nics = buildNics(machine, spec);
   const baseSpec: Json = {
     ...pick(spec, ["hostname", "subdomain", "terminationGracePeriodSeconds"]),
-    ...sanitizeProbe(readObject(spec, "readinessProbe")),
+    ...sanitizeProbe(asObject(spec.readinessProbe)),
     domain: {
-      ...pick(readObject(spec, "domain"), ["clock", "features"]),
-      cpu: chooseCpuTopology(machine, readObject(spec, "domain", "cpu")),
-      memory: { guest: readText(spec, "domain", "memory", "guest") ?? `${machine.memoryMiB}Mi` },
-      firmware: chooseFirmware(machine, readObject(spec, "domain")),
+      ...pick(domain, ["clock", "features"]),
+      cpu: chooseCpuTopology(machine, asObject(domain.cpu)),
+      memory: { guest: asText(domain.memory?.guest) ?? `${machine.memoryMiB}Mi` },
+      firmware: chooseFirmware(machine, domain),
       devices: {
-        ...pick(readObject(spec, "domain", "devices"), DEVICE_SETTINGS),
+        ...pick(asObject(domain.devices), DEVICE_SETTINGS),
         disks: disks.map(({ disk }) => disk),
         interfaces: nics.map(({ nic }) => nic),
         ...(nics.length === 0 ? { autoattachPodInterface: false } : {}),
@@ -82,34 +93,32 @@ export function buildRecoveredVmSpec({ stored, claims, template, firmwareUuid }:
     volumes: disks.map(({ volume }) => volume),
   };
   const withState = mergeJson(baseSpec, {
-    domain: planFirmwareState(stored, readObject(spec, "domain"), firmwareUuid),
+    domain: planFirmwareState(stored, domain, firmwareUuid),
   });
   // With another UUID, swtpm would not find the restored state.
-  const merged = mergeJson(mergeJson(withState, readObject(overrides, "spec")), {
+  const merged: InstanceSpec = mergeJson(mergeJson(withState, asObject(overrides.spec)), {
     domain: { firmware: { uuid: firmwareUuid } },
   });
   // An invalid probe would keep the VM from being protected, and so from starting.
   const liveness =
-    merged["livenessProbe"] === undefined
-      ? parseLivenessProbe({ ...merged, livenessProbe: spec["livenessProbe"] })
-      : {};
+    merged.livenessProbe === undefined ? parseLivenessProbe({ ...merged, livenessProbe: spec.livenessProbe }) : {};
   return {
     labels: {
-      ...sanitizeLabels(readObject(original, "metadata", "labels")),
-      ...pickStrings(readObject(overrides, "metadata", "labels")),
+      ...sanitizeLabels(asObject(original.metadata?.labels)),
+      ...pickStrings(asObject(overrides.metadata?.labels)),
     },
     spec: { ...merged, ...omitUndefined({ livenessProbe: liveness.probe }) },
     omitted: [
-      ...(overrides["spec"] === undefined ? listOmitted(spec, merged) : []),
+      ...(overrides.spec === undefined ? listOmitted(spec, merged) : []),
       ...(liveness.problem === undefined ? [] : [`${liveness.problem.field} (it ${liveness.problem.message})`]),
     ],
   };
 }
 
 /** Returns the VirtualMachine's `template`; empty if it is missing or invalid. */
-function parseManifest(text: string | undefined): Json {
+function parseManifest(text: string | undefined): InstanceTemplate {
   try {
-    return readObject(JSON.parse(text ?? "{}"), "spec", "template");
+    return asObject((JSON.parse(text ?? "{}") as RecoveredVmInput["template"] | null)?.spec?.template);
   } catch {
     return {};
   }
@@ -165,27 +174,31 @@ function chooseCpuTopology({ processors }: RecoveredMachine, original: Json): Js
 }
 
 /** Licenses and cloud-init depend on the UUID. */
-function chooseFirmware({ firmware }: RecoveredMachine, domain: Json): Json {
+function chooseFirmware({ firmware }: RecoveredMachine, domain: InstanceDomain): Json {
   const isSecure = readFirmwareSettings(domain).hasSecureBoot;
   return {
-    ...pick(readObject(domain, "firmware"), ["uuid", "serial"]),
+    ...pick(asObject(domain.firmware), ["uuid", "serial"]),
     bootloader: firmware === "UEFI" ? { efi: { secureBoot: isSecure } } : { bios: {} },
   };
 }
 
 /** Undefined if the point has no firmware state, or the VM did not retain it across restarts at its own site either. */
 export function chooseFirmwareUuid({ guest, disks }: StoredGuest): string | undefined {
-  const domain = readObject(parseManifest(guest.manifest), "spec", "domain");
+  const domain = asObject(parseManifest(guest.manifest).spec?.domain);
   const id = disks.find((disk) => isFirmwareDisk(disk.id))?.id;
   const isPersistent = guest.manifest === undefined ? id === TPM_FIRMWARE_DISK : hasPersistentState({ domain });
   if (id === undefined || !isPersistent) {
     return undefined;
   }
-  const given = readText(domain, "firmware", "uuid") ?? "";
+  const given = asText(domain.firmware?.uuid) ?? "";
   return /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(given) ? given : uuidOf(`${guest.uid}/firmware`);
 }
 
-function planFirmwareState({ guest, disks }: StoredGuest, domain: Json, restoredUuid: string | undefined): Json {
+function planFirmwareState(
+  { guest, disks }: StoredGuest,
+  domain: InstanceDomain,
+  restoredUuid: string | undefined,
+): Json {
   const original = readFirmwareSettings(domain);
   const hasTpm = original.hasTpm || disks.some(({ id }) => id === TPM_FIRMWARE_DISK);
   if (restoredUuid === undefined && !hasPersistentState({ domain })) {
@@ -194,16 +207,20 @@ function planFirmwareState({ guest, disks }: StoredGuest, domain: Json, restored
   return encodePersistentFirmware({ ...original, isEfi: guest.machine.firmware === "UEFI", hasTpm });
 }
 
-type Disk = { readonly disk: Json; readonly volume: Json };
+type Disk = { readonly disk: InstanceDisk; readonly volume: InstanceVolume };
 
-function buildDisks({ guest, disks }: StoredGuest, spec: Json, claims: RecoveredVmInput["claims"]): readonly Disk[] {
+function buildDisks(
+  { guest, disks }: StoredGuest,
+  spec: InstanceSpec,
+  claims: RecoveredVmInput["claims"],
+): readonly Disk[] {
   const names = toDiskNames(disks.map(({ id }) => id));
-  const original = readObjects(spec, "domain", "devices", "disks");
-  const boot = original.some((disk) => disk["bootOrder"] !== undefined) ? undefined : guest.machine.disks[0]?.id;
+  const original = listInstanceDisks(spec);
+  const boot = original.some((disk) => disk.bootOrder !== undefined) ? undefined : guest.machine.disks[0]?.id;
   return disks.flatMap(({ id }, index) => {
     const name = names[index] ?? id;
     const claimName = isFirmwareDisk(id) ? undefined : claims.get(id);
-    const before = original.find((disk) => readText(disk, "name") === id.replace(/^ua-/, "")) ?? {};
+    const before = original.find((disk) => asText(disk.name) === id.replace(/^ua-/, "")) ?? {};
     const device = {
       name,
       ...chooseBus(guest.machine, id, before),
@@ -214,31 +231,31 @@ function buildDisks({ guest, disks }: StoredGuest, spec: Json, claims: Recovered
   });
 }
 
-const chooseBus = ({ disks }: RecoveredMachine, id: string, original: Json): Json =>
-  isJson(original["cdrom"])
+const chooseBus = ({ disks }: RecoveredMachine, id: string, original: InstanceDisk): Json =>
+  isJson(original.cdrom)
     ? { cdrom: { bus: "sata" } }
     : {
         disk: {
-          bus: disks.find((disk) => disk.id === id)?.bus ?? readText(original, "disk", "bus") ?? "virtio",
-          ...pick(readObject(original, "disk"), ["readonly"]),
+          bus: disks.find((disk) => disk.id === id)?.bus ?? asText(original.disk?.bus) ?? "virtio",
+          ...pick(asObject(original.disk), ["readonly"]),
         },
       };
 
-type Nic = { readonly nic: Json; readonly network: Json };
+type Nic = { readonly nic: Json; readonly network: InstanceNetwork };
 
 /**
  * Keeps the manifest's NICs that are on the pod network or on a network open to all namespaces. If the manifest lists
  * none, the first NIC goes on the pod network.
  */
-function buildNics(machine: RecoveredMachine, spec: Json): readonly Nic[] {
-  const original = readObjects(spec, "domain", "devices", "interfaces");
+function buildNics(machine: RecoveredMachine, spec: InstanceSpec): readonly Nic[] {
+  const original = listInstanceInterfaces(spec);
   if (original.length === 0) {
     return buildDefaultNic(machine);
   }
   return original.flatMap((nic, index) => {
-    const name = readText(nic, "name") ?? `net${index + 1}`;
-    const network = sanitizeNetwork(readObjects(spec, "networks").find((each) => readText(each, "name") === name));
-    const isBridge = !isJson(network?.["pod"]) && (isJson(nic["bridge"]) || isJson(nic["binding"]));
+    const name = asText(nic.name) ?? `net${index + 1}`;
+    const network = sanitizeNetwork(asObjects(spec.networks).find((each) => asText(each.name) === name));
+    const isBridge = !isJson(network?.pod) && (isJson(nic.bridge) || isJson(nic.binding));
     const device = {
       name,
       ...(isBridge ? { bridge: {} } : { masquerade: {} }),
@@ -263,19 +280,19 @@ const encodeMac = (macAddress: string | undefined): Json => (macAddress === unde
 /**
  * Keeps a NetworkAttachmentDefinition only if its name has no namespace, or the namespace `default`, which all may use.
  */
-function sanitizeNetwork(network: Json | undefined): Json | undefined {
-  const name = readText(network, "multus", "networkName");
+function sanitizeNetwork(network: InstanceNetwork | undefined): InstanceNetwork | undefined {
+  const name = asText(network?.multus?.networkName);
   if (name !== undefined) {
     return /^(default\/)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(name) ? { multus: { networkName: name } } : undefined;
   }
-  return isJson(network?.["pod"]) ? { pod: {} } : undefined;
+  return isJson(network?.pod) ? { pod: {} } : undefined;
 }
 
-function listOmitted(original: Json, built: Json): readonly string[] {
+function listOmitted(original: InstanceSpec, built: InstanceSpec): readonly string[] {
   const find = (kind: "disks" | "interfaces"): readonly string[] => {
-    const has = new Set(readObjects(built, "domain", "devices", kind).map(({ name }) => name));
-    const missing = readObjects(original, "domain", "devices", kind).filter(({ name }) => !has.has(name));
-    return missing.map((each) => `${kind === "disks" ? "disk" : "interface"} ${readText(each, "name") ?? ""}`);
+    const has = new Set(asObjects(built.domain?.devices?.[kind]).map(({ name }) => name));
+    const missing = asObjects(original.domain?.devices?.[kind]).filter(({ name }) => !has.has(name));
+    return missing.map((each) => `${kind === "disks" ? "disk" : "interface"} ${asText(each.name) ?? ""}`);
   };
   return [...find("disks"), ...find("interfaces")];
 }

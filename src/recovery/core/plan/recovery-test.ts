@@ -4,7 +4,7 @@
  */
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
-import { mergeJson, readObjects, readPath } from "../../../lib/json-merge.ts";
+import { mergeJson } from "../../../lib/json-merge.ts";
 import { type ClusterObject, findCondition, isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
@@ -16,11 +16,12 @@ import {
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import type { RecoveredVmSpec } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { listInstanceInterfaces } from "../../../api/kube-types.ts";
 
 export function encodeTestInstance(identity: GuestIdentity, { spec }: RecoveredVmSpec, origin: string): ClusterObject {
   const { namespace, name, guest } = identity;
   const { labels, annotations } = encodeGuestMetadata(identity);
-  const [nic] = readObjects(spec, "domain", "devices", "interfaces");
+  const [nic] = listInstanceInterfaces(spec);
   const { model, macAddress } = nic ?? {};
   const interfaces = nic === undefined ? [] : [{ name: "isolated", masquerade: {}, model, macAddress }];
   return {
@@ -83,7 +84,7 @@ function evaluateBoot(vmi: Vmi, { spec, hadAgent }: TestedMachine, ageMs: number
   if (isFinal(vmi)) {
     return { result: "Failed", message: `the VM stopped ${after} (${phase})` };
   }
-  const hasProbe = readPath(spec, "readinessProbe") !== undefined;
+  const hasProbe = spec.readinessProbe !== undefined;
   const proof = phase === "Running" ? findBootEvidence(vmi, hasProbe) : undefined;
   if (proof !== undefined) {
     return { result: "Passed", message: `${proof} ${after}` };
@@ -100,8 +101,7 @@ function evaluateWithoutProbe(
   ageMs: number,
 ): Outcome | undefined {
   // Windows starts its agent late, and may first check its disks or finish an update.
-  const mayBeWindows =
-    (readPath(spec, "domain", "features", "hyperv") ?? readPath(spec, "domain", "devices", "tpm")) !== undefined;
+  const mayBeWindows = (spec.domain?.features?.hyperv ?? spec.domain?.devices?.tpm) !== undefined;
   const timeoutMs = hadAgent || mayBeWindows ? BOOT_MS_MAX : WATCHED_MS;
   const message =
     `the VM runs, but has no readiness probe, and no guest agent has answered within ${timeoutMs / 60_000} minutes: ` +

@@ -4,8 +4,7 @@
  */
 import { type AttachedInterface, listAttachedInterfaces, providerOf } from "../../../api/network-attachments.ts";
 import { classifyOvn } from "../../../api/ovn-networks.ts";
-import { readStringList } from "../../../cluster/core/objects/selectors.ts";
-import { readObject, readText } from "../../../lib/json-merge.ts";
+import { readObject, readText, asStrings } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { failure, type Finding, note, unknownFinding } from "./findings.ts";
@@ -43,7 +42,7 @@ function checkReservation(device: string, name: string, subnet: object): readonl
   }
   // Kube-OVN adds the gateways to the list.
   const gateways = readText(spec, "gateway")?.split(",") ?? [];
-  const reserved = readStringList(spec, "excludeIps").filter((each) => !gateways.includes(each));
+  const reserved = asStrings(spec["excludeIps"]).filter((each) => !gateways.includes(each));
   const listed = reserved.slice(0, LISTED_MAX).join(", ") + (reserved.length > LISTED_MAX ? " and more" : "");
   return [
     reserved.length === 0

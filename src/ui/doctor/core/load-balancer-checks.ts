@@ -4,8 +4,7 @@
  */
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { hasPodNetwork } from "../../../api/network-blockers.ts";
-import { readStringList } from "../../../cluster/core/objects/selectors.ts";
-import { type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
+import { type Json, readObject, readPath, readText, asStrings } from "../../../lib/json-merge.ts";
 import { findGuestSpec, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { failure, type Finding, ok, unknownFinding } from "./findings.ts";
 
@@ -41,7 +40,5 @@ export function checkLoadBalancers(guest: GuestFacts): readonly Finding[] {
 /** The selector lists the allowed values of each label. An empty one selects nothing. */
 function isSelected(labels: Json, selector: Json): boolean {
   const names = Object.keys(selector);
-  return (
-    names.length > 0 && names.every((name) => readStringList(selector, name).includes(readText(labels, name) ?? ""))
-  );
+  return names.length > 0 && names.every((name) => asStrings(selector[name]).includes(readText(labels, name) ?? ""));
 }
