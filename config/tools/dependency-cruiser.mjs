@@ -86,7 +86,10 @@ export default {
       comment: "FFI calls can silently corrupt a process, so they are confined for review.",
       severity: "error",
       from: {
-        pathNot: "^src/platform/memory/|^test/fixtures/replication/fake-guest|^test/kvm/swap[.]ts$|^node_modules/",
+        pathNot: [
+          "^src/platform/memory/|^node_modules/",
+          "^test/(fixtures/replication/fake-guest|fuzz/engine/fuzzed-pod[.]ts$|kvm/swap[.]ts$)",
+        ],
       },
       to: { path: "node_modules/koffi/" },
     },
