@@ -37,12 +37,18 @@ test("each cause of the shim has its own message", () => {
   const causes = [...readEnum("cause").slice(1), "OF_A_LATER_RELEASE"];
   expect(new Set(causes.map(explain)).size).toBe(causes.length);
   expect(explain("TOO_LARGE")).toContain("4 MiB");
+  expect(explain("OF_A_LATER_RELEASE")).toContain("upgrade the agent");
 });
 
 test("control characters from the pod are dropped", () => {
   expect(listInactiveShortcuts(buildHeader({ LOG_VIEW: ["NO_SYMBOL", "name\x1b[2J"] }))).toEqual([
     expect.stringContaining("log view: this QEMU does not export name: "),
   ]);
+});
+
+test("the list repeats neither the cause of slow checkpoints nor the summary for older engines", () => {
+  const header = buildHeader({ CHECKPOINTS: ["TOO_LARGE", ""], PCI_QUEUES: ["NOT_RECOGNIZED", "x"] }, 2);
+  expect(listInactiveShortcuts(header)).toEqual([expect.stringMatching(/^unused PCI queues: /)]);
 });
 
 test("an older shim reports only on its queues", () => {

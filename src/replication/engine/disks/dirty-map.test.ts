@@ -93,6 +93,15 @@ test("a copy empties a coarsened map, and visits every mark, including those mad
   expect([granule, map.dirtyCount, missing.size]).toEqual([-1, 0, 0]);
 });
 
+test("an encoded map has no clean parts", () => {
+  const measure = (offset: number): number => {
+    const map = new DirtyMap(TIB);
+    map.mark(offset, 1);
+    return map.encode().length;
+  };
+  expect(measure(TIB - 1)).toBe(measure(0));
+});
+
 test("a map that is damaged, truncated or of another disk is not decoded", () => {
   const map = new DirtyMap(GIB);
   map.mark(0, 1);
