@@ -10,6 +10,7 @@ import { present } from "../../src/lib/assert.ts";
 import { readStartTime } from "../../src/platform/memory/guest-process.ts";
 import { openShim, type Shim } from "../../src/platform/memory/shim.ts";
 import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
+import { readSavedClock } from "../../src/platform/qemu/saved-clock.ts";
 import type { ShimCheckpointer } from "../../src/platform/qemu/shim-checkpointer.ts";
 import { openShimCheckpointer } from "../fixtures/replication/shim-checkpoints.ts";
 import { Standby } from "../../src/platform/qemu/standby.ts";
@@ -17,22 +18,23 @@ import { monotonicMs } from "../../src/platform/telemetry/clock.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import type { EngineConfig, FoundGuest } from "../../src/replication/core/assignment.ts";
 import { Guest, type ReceivedState } from "../../src/replication/engine/guest/guest.ts";
+import { estimateStateTime, noStateTimes } from "../../src/replication/engine/session/state-times.ts";
 import { ClockWatch } from "../lab/clock-watch.ts";
 import { CLOCK_SECTOR, type GuestClocks, lostMs, readClocks } from "../fixtures/replication/clock-sector.ts";
 import {
   cloneMemory,
   GuestQemu,
   type GuestQemuOptions,
-  provideQemuBuilds,
+  provideContractBuilds,
 } from "../fixtures/replication/guest-qemu.ts";
 
 const STATE_BYTES_MAX = 2 << 20;
 const PAUSE_MS = 15;
 const OUTAGE_MS = 1500;
-/** Long enough for one line of the guest to arrive without delay. */
-const WATCH_MS = 1500;
+/** Enough for one of the guest's lines to arrive without delay. */
+const WATCHED_LINES = 15;
 const waitTimeoutMs = 300_000;
-const builds = await provideQemuBuilds();
+const builds = await provideContractBuilds();
 const cleanUps: (() => Promise<void> | void)[] = [];
 
 afterEach(async () => {
@@ -45,17 +47,29 @@ type Running = { readonly guest: GuestQemu; readonly shim: Shim; readonly checkp
 
 type Source = Pick<Running, "guest" | "checkpointer">;
 
-/** Copies the memory of `guest` to `standbyQemu`, kills it, and returns its last state. */
+/**
+ * Copies the memory of `guest` to `standbyQemu`, kills it, and returns its last state. As in an engine, the time of that state comes
+ * from the clocks of several, because a busy host can report one pause late.
+ */
 async function captureAndKill({ guest, checkpointer }: Source, standbyQemu: GuestQemu): Promise<ReceivedState> {
   const state = Buffer.alloc(STATE_BYTES_MAX);
   cloneMemory(guest, standbyQemu);
-  let stateTakenAtMs = 0;
-  const { stateBytes } = await checkpointer.capture(() => {
-    stateTakenAtMs = monotonicMs();
-    cloneMemory(guest, standbyQemu);
-  }, state);
+  let estimate = { times: noStateTimes, takenAtMs: 0 };
+  const capture = async (whileStopped?: () => void): Promise<Buffer> => {
+    let atMs = 0;
+    const { stateBytes } = await checkpointer.capture(() => {
+      atMs = monotonicMs();
+      whileStopped?.();
+    }, state);
+    estimate = estimateStateTime(estimate.times, { clockMs: present(readSavedClock(state), "a saved clock"), atMs });
+    return state.subarray(0, stateBytes);
+  };
+  for (let round = 0; round < 10; round++) {
+    await capture();
+  }
+  const deviceState = await capture(() => cloneMemory(guest, standbyQemu));
   await guest.kill();
-  return { deviceState: state.subarray(0, stateBytes), stateTakenAtMs, isBootOnly: false };
+  return { deviceState, stateTakenAtMs: estimate.takenAtMs, isBootOnly: false };
 }
 
 /** Kills the source and resumes it in `standbyQemu` after `outageMs`. */
@@ -124,6 +138,16 @@ function lostTscMs(first: GuestClocks, second: GuestClocks, last: GuestClocks): 
 /** A clock that stops with its guest loses all of `stoppedMs`. `make bench` measures the exact drift. */
 function expectNotLost(driftMs: number, stoppedMs: number): void {
   expect(Math.abs(driftMs)).toBeLessThan(stoppedMs / 4);
+}
+
+/** Returns how far the guest's clock is ahead from now on. It counts lines, because a busy host can delay them for seconds. */
+async function measureAheadMs(watch: ClockWatch): Promise<number> {
+  const [fromMs, wantedCount] = [performance.now(), watch.readings.length + WATCHED_LINES];
+  while (watch.readings.length < wantedCount) {
+    expect(performance.now() - fromMs).toBeLessThan(waitTimeoutMs / 5);
+    await sleep(50);
+  }
+  return watch.aheadMs(fromMs, Infinity);
 }
 
 const wait = (ms: number): void => {
@@ -219,8 +243,7 @@ describe.each(builds)("$name", (build) => {
       cleanUps.push(() => {
         watch.stop();
       });
-      await sleep(WATCH_MS);
-      const beforeMs = performance.now();
+      const before = await measureAheadMs(watch);
       const state = Buffer.alloc(STATE_BYTES_MAX);
       for (let round = 0; round < 100; round++) {
         await checkpointer.capture(() => {
@@ -228,15 +251,10 @@ describe.each(builds)("$name", (build) => {
         }, state);
         await sleep(5);
       }
-      const afterMs = performance.now();
-      await sleep(WATCH_MS);
+      expectNotLost((await measureAheadMs(watch)) - before, 100 * PAUSE_MS);
       // Less than a second: KVM treats a restored TSC within one second of its own as identical.
       await takeOver({ guest, checkpointer }, standbyQemu, 700);
-      const takenOverMs = performance.now();
-      await sleep(WATCH_MS);
-      const before = watch.aheadMs(0, beforeMs);
-      expectNotLost(watch.aheadMs(afterMs, afterMs + WATCH_MS) - before, 100 * PAUSE_MS);
-      expectNotLost(watch.aheadMs(takenOverMs, Infinity) - before, 700);
+      expectNotLost((await measureAheadMs(watch)) - before, 700);
       expect(watch.countStepsBack()).toBe(0);
     },
     waitTimeoutMs,

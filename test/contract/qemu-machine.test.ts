@@ -5,9 +5,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { listMachineBlockers, readMachine } from "../../src/platform/qemu/machine.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { GuestQemu, provideContractBuilds } from "../fixtures/replication/guest-qemu.ts";
 
-const builds = await provideQemuBuilds();
+const builds = await provideContractBuilds();
 const cleanUps: (() => Promise<void> | void)[] = [];
 
 afterEach(async () => {
