@@ -1,7 +1,13 @@
 /** What counts as silence of the peer's kernel. test/sim/host-probes.system.test.ts has the pair's behavior. */
 import { expect, test } from "@jest/globals";
 import { Clock } from "../../../../test/sim/clock.ts";
-import { findHostDetection, formatHostDetection, type ProbeRole, type TcpProgress } from "../../core/host-probe.ts";
+import {
+  findHostDetection,
+  formatHostDetection,
+  type ProbeRole,
+  type StoreKind,
+  type TcpProgress,
+} from "../../core/host-probe.ts";
 import { downgradeMessage } from "../../core/revision.ts";
 import { HostProber } from "./host-prober.ts";
 
@@ -17,12 +23,18 @@ function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | und
     return () => (task.isCancelled = true);
   };
   const closedAtMs: number[] = [];
+  const seen = { store: "shared" as StoreKind | undefined, confirmations: [] as string[], falseAlarms: [] as number[] };
   const prober: HostProber = new HostProber({
     time: { nowMs: () => clock.nowMs, after, afterReading: after },
     agentId: 2,
     role: () => role,
-    readStore: () => "shared",
-    confirm: (_, onResponse) => (clock.nowMs < respondsUntilMs ? after(1, onResponse) : () => undefined),
+    readStore: () => seen.store,
+    confirm: (link, onResponse) => {
+      const record = (what: string): unknown => link === "one" && seen.confirmations.push(`${what} at ${clock.nowMs}`);
+      record("begun");
+      return clock.nowMs < respondsUntilMs ? after(1, onResponse) : () => record("cancelled");
+    },
+    onFalseAlarm: (probeMs) => seen.falseAlarms.push(probeMs),
     readProgress: () => readKernel(clock.nowMs),
     onUnreachable: (link) => {
       closedAtMs.push(clock.nowMs);
@@ -46,7 +58,7 @@ function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | und
     }
   };
   connect();
-  return { prober, closedAtMs, connect, pass, tick };
+  return { prober, closedAtMs, seen, connect, pass, tick };
 }
 
 const dead = (nowMs: number): TcpProgress => ({ sentBytes: 1 + nowMs, acknowledgedBytes: 0, silentMs: nowMs });
@@ -94,6 +106,77 @@ test("after a pause of this host, its kernel gets time to read what has arrived"
   prober.check(250, INTERVAL_MS);
   pass(INTERVAL_MS);
   expect(closedAtMs).toEqual([]);
+});
+
+test.each<[string, (nowMs: number) => TcpProgress, string[]]>([
+  ["the link is closed", dead, ["begun at 50", "cancelled at 70"]],
+  [
+    "a segment arrives",
+    (nowMs) => (nowMs < 60 ? dead(nowMs) : { ...dead(nowMs), silentMs: 0 }),
+    ["begun at 50", "cancelled at 70"],
+  ],
+])("a new connection is tried once, until %s", (_, readKernel, expected) => {
+  const { seen, tick } = start("primary", readKernel);
+  tick(4);
+  expect(seen.confirmations).toEqual(expected);
+});
+
+test("a new connection that this process tries late still gets its time", () => {
+  const { prober, closedAtMs, pass } = start("primary", dead);
+  prober.check(0, INTERVAL_MS);
+  pass(65);
+  prober.check(15, INTERVAL_MS);
+  pass(INTERVAL_MS);
+  expect(closedAtMs).toEqual([85, 85]);
+});
+
+test("a check that is late closes no link, and is repeated", () => {
+  const { prober, closedAtMs, pass } = start("primary", dead);
+  prober.check(0, INTERVAL_MS);
+  pass(50);
+  prober.check(0, 0);
+  pass(250);
+  prober.check(250, INTERVAL_MS);
+  pass(INTERVAL_MS);
+  expect(closedAtMs).toEqual([310, 310]);
+});
+
+test("nothing happens after the prober is closed", () => {
+  const { prober, closedAtMs, seen, pass, tick } = start("primary", dead);
+  tick(1);
+  prober.check(0, INTERVAL_MS);
+  prober.close();
+  pass(INTERVAL_MS);
+  expect([closedAtMs, seen.confirmations]).toEqual([[], ["begun at 50", "cancelled at 50"]]);
+});
+
+test("the last link gets the timeout once a heartbeat has arrived on it", () => {
+  const { prober } = start("primary", dead);
+  prober.remove("one");
+  expect([prober.limit.probeMs, prober.intervalMs]).toEqual([70, INTERVAL_MS]);
+  prober.receive(OFFER);
+  expect([prober.limit, prober.intervalMs]).toEqual([{ reason: "oneLink" }, Infinity]);
+});
+
+test("the offer follows the slowest link, and a store that stops responding keeps its kind", () => {
+  const { prober, seen } = start("standby", dead);
+  expect(prober.renewOffer([0, 10])).toEqual({ probeMs: 100, probeReason: "roundTrip", agentId: 2 });
+  const reasons = (["pairWithoutWitness", undefined, "pair"] as const).map((store) => {
+    seen.store = store;
+    return prober.renewOffer([0, 0]).probeReason;
+  });
+  expect(reasons).toEqual(["noWitness", "noWitness", "pairStore"]);
+});
+
+test.each([
+  [1, [70]],
+  [3, []],
+])("after an alarm, a peer with agent %i makes %j false", (agentId, expected) => {
+  const { seen, connect, tick } = start("primary", dead);
+  tick(2);
+  connect({ ...OFFER, agentId });
+  connect({ ...OFFER, agentId });
+  expect(seen.falseAlarms).toEqual(expected);
 });
 
 test("the back-off ends after an hour", () => {
