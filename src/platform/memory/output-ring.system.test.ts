@@ -44,6 +44,15 @@ test("a packet for a descriptor that is no tap is dropped", () => {
   expect(fstatSync(file).size).toBe(0);
 });
 
+test("a full ring retains the packets after the released position, and an overfull one retains none", () => {
+  const measureRetained = (heldBytes: number): number => {
+    fill(RING_BYTES / 2, heldBytes, [8]);
+    gate.releaseThrough(gate.position() - 32);
+    return gate.heldBytes;
+  };
+  expect([RING_BYTES, RING_BYTES + 16].map(measureRetained)).toEqual([32, 0]);
+});
+
 test("packets are sent to any number of taps, with a limited number of descriptors", async () => {
   await using opened = new AsyncDisposableStack();
   const guest = opened.adopt(await FakeGuest.start(), (each) => each.stop());
