@@ -22,10 +22,12 @@ export function fuzzDirtyLog(pod: FuzzedPod): string | undefined {
     respond(pod, memory, tracker.start());
     for (let checkpoint = 1; checkpoint <= 3; checkpoint += 1) {
       const marked = log.blocks.flatMap((block) => markPages(pod, memory, log, block));
+      const lastCount = log.checkpointsCount;
       memory.setWord(WORD.checkpoints, pod.mutate(checkpoint, 0.2));
       memory.setWord(WORD.losses, pod.mutate(0, 0.05));
       const runs = new PageRuns(4);
       tracker.scan(runs, "stopped");
+      expect(log.checkpointsCount).not.toBe(lastCount); // Without a sync, the bitmap lacks the latest writes.
       const pages = listPages(runs);
       expect(marked.filter((page) => !pages.has(page))).toEqual([]);
       expect(Math.max(-1, ...pages)).toBeLessThan(pageCount);
