@@ -48,7 +48,7 @@ type Named = Pick<KubeObject, "metadata">;
 const serviceKind = kindOf("v1", "Service");
 /** Limits the rate of writes if another controller reverts them. */
 const BATCH_MS = 100;
-const BACKOFF = { minMs: 200, maxMs: 5_000 };
+const BACKOFF = { firstMs: 200, maxMs: 5_000 };
 /** virt-handler normally removes the condition Paused well within this time. It cannot while no virt-api is running. */
 const GATE_WAIT_MS = 5_000;
 const GATE_RECHECK_MS = 500;
@@ -132,7 +132,7 @@ export class ServiceRouter {
 
   async #route(guest: string): Promise<number | undefined> {
     if (!this.#options.leadership.isCertain()) {
-      return BACKOFF.minMs;
+      return BACKOFF.firstMs;
     }
     for (const result of await Promise.allSettled(this.#startWrites(guest))) {
       // After a conflict the watch delivers the newer object, which starts another pass.

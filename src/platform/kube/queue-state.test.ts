@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { QueueState } from "./queue-state.ts";
 
-const backoff = { minMs: 100, maxMs: 1_000 };
+const backoff = { firstMs: 100, maxMs: 1_000 };
 const done = { tag: "done", requeueAfterMs: undefined } as const;
 const failed = { tag: "failed" } as const;
 

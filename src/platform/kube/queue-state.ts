@@ -4,8 +4,7 @@
  * Invariants: a key has at most one worker. A key added during its run is processed once more afterwards. A key is
  * queued only once, with its earliest due time. Every run cancels the pending requeue of an earlier run.
  */
-import { backOff } from "../../lib/backoff.ts";
-export type Backoff = { readonly minMs: number; readonly maxMs: number };
+import { type Backoff, backOff } from "../../lib/backoff.ts";
 
 export type WorkOutcome =
   { readonly tag: "done"; readonly requeueAfterMs: number | undefined } | { readonly tag: "failed" };
@@ -81,7 +80,7 @@ export class QueueState {
     }
     const failures = this.#failures.get(key) ?? 0;
     this.#failures.set(key, failures + 1);
-    const delayMs = backOff({ firstMs: this.#backoff.minMs, maxMs: this.#backoff.maxMs }, failures);
+    const delayMs = backOff(this.#backoff, failures);
     this.add(key, nowMs, delayMs);
     return delayMs;
   }

@@ -6,7 +6,7 @@ import { WorkQueue, type WorkQueueOptions } from "./work-queue.ts";
 const never = new AbortController().signal;
 const queues: WorkQueue[] = [];
 const open = (options: WorkQueueOptions): WorkQueue => {
-  const queue = new WorkQueue({ backoff: { minMs: 5, maxMs: 20 }, ...options });
+  const queue = new WorkQueue({ backoff: { firstMs: 5, maxMs: 20 }, ...options });
   queues.push(queue);
   return queue;
 };

@@ -7,7 +7,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Clock, monotonicClock } from "../telemetry/clock.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
-import { type Backoff, QueueState, type WorkOutcome } from "./queue-state.ts";
+import type { Backoff } from "../../lib/backoff.ts";
+import { QueueState, type WorkOutcome } from "./queue-state.ts";
 
 export type WorkQueueOptions = {
   /** Reconciles one object. Returns the requeue delay in ms, if any. */
@@ -22,7 +23,7 @@ export type WorkQueueOptions = {
 
 export type FinishedRun = { readonly key: string; readonly durationMs: number; readonly isFailed: boolean };
 
-const defaultBackoff: Backoff = { minMs: 200, maxMs: 60_000 };
+const defaultBackoff: Backoff = { firstMs: 200, maxMs: 60_000 };
 /** Node's timers cannot wait longer than 24 days, so longer times are split. */
 const timerMsMax = 3_600_000;
 
