@@ -41,11 +41,15 @@ function overwriteSector({ disk, offset }: Sector, host: PairHost): void {
 const drawQuietMib = ({ random }: FaultContext): number =>
   MIB * present(QUIET_MIBS[random.below(QUIET_MIBS.length)], "a place");
 
-/** Has the VM write and flush a sector, and confirm that to a client. */
+/**
+ * Has the VM write and flush a sector, and confirm that to a client. BusyBox's dd aligns only a buffer of at least a page. With a
+ * smaller one it falls back to the page cache, which also writes the sector's seven neighbors.
+ */
 async function writeSector(context: FaultContext, { disk, offset }: Omit<Sector, "data">): Promise<Sector> {
   const text = randomBytes(16).toString("hex");
-  const place = `of=/dev/${disk.device} seek=${offset / SECTOR_BYTES}`;
-  await runInGuest(context, `echo ${text} | dd ${place} conv=sync,notrunc,fsync oflag=direct 2>/dev/null`);
+  const place = `of=/dev/${disk.device} seek=${offset} oflag=direct,seek_bytes`;
+  const padded = `echo ${text} | dd conv=sync 2>/dev/null`;
+  await runInGuest(context, `${padded} | dd bs=4096 iflag=fullblock ${place} conv=notrunc,fsync 2>/dev/null`);
   return { disk, offset, data: Buffer.concat([Buffer.from(`${text}\n`)], SECTOR_BYTES) };
 }
 
