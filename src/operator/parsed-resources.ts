@@ -16,7 +16,7 @@ export const parseStoredVm = (stored: StoredVm, isReduced = false): ProtectedVm 
 export const findReferenced = (
   { splitSitePairs, drPolicies }: ObjectCaches,
   { spec }: ProtectedVm,
-): Pick<Observed, "splitSitePair" | "drPolicy"> => ({
+): Observed<"splitSitePair" | "drPolicy"> => ({
   splitSitePair: parseIfValid(parseSplitSitePair, splitSitePairs.get(spec.placement.splitSitePairRef?.name ?? "")),
   drPolicy: parseIfValid(parseDrPolicy, drPolicies.get(choosePolicyName(spec))),
 });

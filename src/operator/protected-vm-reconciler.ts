@@ -217,7 +217,7 @@ export class ProtectedVmReconciler {
 
   /** Returns the delay after which a rate-limited change of messages or metrics may be written. */
   async #report(
-    { protectedVm, previous, nowMs }: Pick<Observed, "protectedVm" | "previous" | "nowMs">,
+    { protectedVm, previous, nowMs }: Observed<"protectedVm" | "previous" | "nowMs">,
     state: ReconcileState,
     { status, events, changes }: Plan,
   ): Promise<number | undefined> {

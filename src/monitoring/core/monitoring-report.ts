@@ -11,9 +11,7 @@ export type MonitoringReport = {
 };
 
 /** Both parts are empty for a guest without probes. A new leader repeats the status until it has findings of its own. */
-export function reportMonitoring(
-  observed: Pick<Observed, "protectedVm" | "previous" | "monitoring">,
-): MonitoringReport {
+export function reportMonitoring(observed: Observed<"protectedVm" | "previous" | "monitoring">): MonitoringReport {
   if (!hasProbes(observed.protectedVm)) {
     return { verdicts: {}, status: {} };
   }

@@ -136,7 +136,7 @@ export class Recoveries {
     };
   }
 
-  observeVault(protectedVm: ProtectedVm): Pick<Observed, "recovery" | "copy"> {
+  observeVault(protectedVm: ProtectedVm): Observed<"recovery" | "copy"> {
     const { vault } = this.#options;
     const state = this.#states.get(protectedVm.metadata.uid ?? "") ?? { filledBytes: new Map<string, number>() };
     const { listing, pinned, filledBytes: restoredBytes }: RecoveryState = state;

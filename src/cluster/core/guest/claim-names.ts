@@ -17,7 +17,7 @@ import { asObjects } from "../../../lib/json-merge.ts";
  * name when the older disk is removed.
  */
 export function listHashedDisks(
-  { protectedVm: { spec }, virtualMachine }: Observed,
+  { protectedVm: { spec }, virtualMachine }: Observed<"protectedVm" | "virtualMachine">,
   { hashedDisks = [], retired = [], resize }: GuestNotes,
 ): GuestNotes["hashedDisks"] {
   const vmSpec: VmSpec | undefined = virtualMachine?.spec ?? spec.virtualMachineTemplate?.spec;

@@ -26,7 +26,7 @@ const isReplicaClaimOf = ({ protectedVm, pair }: NamespaceVm, claim: string): bo
     return suffix !== undefined && namespace === protectedVm.metadata.namespace && hasSideSuffix(claim, suffix);
   });
 
-const listOtherVms = (observed: Observed): readonly NamespaceVm[] =>
+const listOtherVms = (observed: Observed<"listNamespaceVms" | "protectedVm">): readonly NamespaceVm[] =>
   observed
     .listNamespaceVms()
     .protectedVms.filter(({ protectedVm }) => protectedVm.metadata.uid !== observed.protectedVm.metadata.uid);

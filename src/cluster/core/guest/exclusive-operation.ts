@@ -17,7 +17,7 @@ type ExclusiveOperation = {
  * The one that is listed first then continues. `Snapshot` is a restore, or a snapshot of a stopped VM.
  */
 export function findExclusiveOperation(
-  { protectedVm, previous }: Pick<Observed, "protectedVm" | "previous">,
+  { protectedVm, previous }: Observed<"protectedVm" | "previous">,
   view: Pick<PairView, "pair" | "notes"> | undefined,
 ): ExclusiveOperation | undefined {
   if (isTerminating(protectedVm)) {

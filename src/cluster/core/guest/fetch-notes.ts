@@ -42,7 +42,7 @@ export function hasFetchFailed(dataVolume: DataVolume, nowMs: number): boolean {
 }
 
 export function planFetchNotes(
-  observed: Observed,
+  observed: Observed<"findClaim" | "findDataVolume" | "nowMs" | "protectedVm" | "virtualMachine">,
   source: GuestSource,
   { sides, notes }: PairView,
 ): Pick<GuestNotes, "unfetched" | "blank" | "copied"> {

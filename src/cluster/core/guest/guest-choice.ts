@@ -6,7 +6,7 @@ import { hasJustLostPair, isPairLost } from "./lost-pair.ts";
 import type { Observed } from "./plan-types.ts";
 
 export function chooseGuestName(
-  { protectedVm, previous, sameName }: Pick<Observed, "protectedVm" | "previous" | "sameName">,
+  { protectedVm, previous, sameName }: Observed<"protectedVm" | "previous" | "sameName">,
   findPair: (guest: string) => GuestPair | undefined,
 ): string {
   const fresh = newGuestName(protectedVm.metadata);

@@ -12,7 +12,7 @@ import { parseNotes } from "../objects/guest-notes.ts";
 import { formatBlockers } from "../objects/template-blockers.ts";
 import type { Observed } from "./plan-types.ts";
 
-type NetworkInput = Pick<Observed, "protectedVm" | "pair" | "findAttachment" | "scheduling">;
+type NetworkInput = Observed<"protectedVm" | "pair" | "findAttachment" | "scheduling">;
 
 function readEnvironment({ protectedVm, pair, findAttachment, scheduling }: NetworkInput): NetworkEnvironment {
   const { namespace = "" } = protectedVm.metadata;
@@ -26,10 +26,7 @@ export const findNetworkProblem = (observed: NetworkInput, vm: NetworkedVm): str
   formatBlockers(listNetworkBlockers(vm, readEnvironment(observed)));
 
 /** A VM that has a pair is never refused, because it would get no new standby. */
-export function findNetworkRefusal(
-  observed: NetworkInput & Pick<Observed, "settings">,
-  vm: NetworkedVm,
-): string | undefined {
+export function findNetworkRefusal(observed: NetworkInput & Observed<"settings">, vm: NetworkedVm): string | undefined {
   const { protectedVm, pair } = observed;
   if (pair !== undefined || allowsNetworkLoss(protectedVm) || observed.settings.allowsNetworkLoss === true) {
     return undefined;
@@ -40,7 +37,7 @@ export function findNetworkRefusal(
 
 /** Checks changed networks like those of a new VM. No consent covers a missing definition, without which no pod starts. */
 export function findNetworkChangeRefusal(
-  observed: NetworkInput & Pick<Observed, "settings">,
+  observed: NetworkInput & Observed<"settings">,
   current: NetworkedVm,
   next: NetworkedVm,
 ): string | undefined {

@@ -6,7 +6,7 @@ import { readEditedSpec } from "./deferred-edit.ts";
 import type { Observed } from "./plan-types.ts";
 import { readTemplateSpec } from "./resized-spec.ts";
 
-const readStored = ({ pair }: Observed): SpecExpansion | undefined => pair && parseNotes(pair)?.expansion;
+const readStored = ({ pair }: Observed<"pair">): SpecExpansion | undefined => pair && parseNotes(pair)?.expansion;
 
 /** Undefined for a guest that needs no expansion. */
 export function findSpecToExpand(observed: Observed): Json | undefined {
@@ -16,15 +16,15 @@ export function findSpecToExpand(observed: Observed): Json | undefined {
 }
 
 /** An earlier release ignored a VirtualMachine's preference, and a new standby has to match the replica that it created. */
-const predatesExpansion = (observed: Observed): boolean =>
+const predatesExpansion = (observed: Observed<"pair" | "virtualMachine">): boolean =>
   observed.pair !== undefined &&
   observed.virtualMachine !== undefined &&
   observed.virtualMachine.spec?.["instancetype"] === undefined &&
   readStored(observed) === undefined;
 
 /** If KubeVirt cannot expand a changed spec, the guest stays protected with the settings that it has. */
-export const findExpansion = (observed: Observed): SpecExpansion | undefined =>
+export const findExpansion = (observed: Observed<"expansion" | "pair">): SpecExpansion | undefined =>
   observed.expansion?.tag === "expanded" ? observed.expansion.expansion : readStored(observed);
 
-export const findExpansionProblem = ({ expansion }: Observed): string | undefined =>
+export const findExpansionProblem = ({ expansion }: Observed<"expansion">): string | undefined =>
   expansion?.tag === "expanded" ? undefined : expansion?.message;

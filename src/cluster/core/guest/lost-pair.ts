@@ -9,7 +9,7 @@ import { readStall, wasStalled } from "./recorded-state.ts";
 
 type PairLoss = { readonly reason: "PairLost"; readonly message: string };
 
-type PairAndStatus = Pick<Observed, "pair" | "previous">;
+type PairAndStatus = Observed<"pair" | "previous">;
 
 /** The loss is recorded, because the term disappears from the status with the pair. */
 export const isPairLost = ({ pair, previous }: PairAndStatus, guest: string): boolean =>
@@ -36,7 +36,7 @@ export function describePairLoss(observed: Observed, guest: string): PairLoss {
   return { reason: "PairLost", message: existing?.message ?? message };
 }
 
-function formatLastLocation({ previous }: Observed): string {
+function formatLastLocation({ previous }: Observed<"previous">): string {
   const { node, vmi } = previous?.primary ?? {};
   return node === undefined || vmi === undefined ? "" : ` while the VM ran on ${node}, in ${vmi.namespace}/${vmi.name}`;
 }

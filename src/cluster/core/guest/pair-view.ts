@@ -8,7 +8,7 @@ import { CREATED_BY_LABEL, OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
 import { isFinal, isTerminating, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
 import { mergeFaults } from "../faults/component-faults.ts";
-import { type GuestNotes, parseNotes, readRecordedTerm, readHeldClaims } from "../objects/guest-notes.ts";
+import { parseNotes, readRecordedTerm, readHeldClaims } from "../objects/guest-notes.ts";
 import { sideSuffix, parseSideSuffix } from "../../../api/guest-names.ts";
 import { findUnmetSwitchoverCondition } from "../objects/switchover-preconditions.ts";
 import { findMaintenance } from "../objects/maintenance.ts";
@@ -24,6 +24,7 @@ import { listNodeFaults } from "../objects/node-problems.ts";
 import type { Observed } from "./plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { listHashedDisks } from "./claim-names.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 export type SideSlot = "first" | "second";
 
@@ -296,7 +297,7 @@ type InstanceInput = {
   readonly drained: GuestNotes["drained"];
 };
 
-function viewInstance({ settings }: Observed, { vmi, state, drained = [] }: InstanceInput): Instance {
+function viewInstance({ settings }: Observed<"settings">, { vmi, state, drained = [] }: InstanceInput): Instance {
   const isOutdated = vmi?.metadata.labels?.[OUTDATED_LABEL] !== undefined;
   if (vmi === undefined || !isMarkedForEviction(vmi) || isCordoned(state)) {
     return { vmi, isEvacuated: isEvicted(vmi, state), isDrainCancelled: false, isOutdated };
@@ -334,7 +335,7 @@ export const isCordoned = ({ node, isDrainTainted }: ReplicaNodeState): boolean 
 /**
  * If the notes are missing, the guest keeps its sides. The operator lists the first side first, in the VM's namespace.
  */
-function inferNotes({ spec }: GuestPair, { protectedVm }: Observed): GuestNotes {
+function inferNotes({ spec }: GuestPair, { protectedVm }: Observed<"protectedVm">): GuestNotes {
   const { namespace } = protectedVm.metadata;
   const first = spec.sides.find(({ vmi }) => vmi.namespace === namespace) ?? spec.sides[0];
   const node = present(first, "a pair has sides").node;

@@ -19,8 +19,8 @@ const NETWORK_ANNOTATION = /^k8s\.v1\.cni\.cncf\.io\/networks$|^v1\.multus-cni\.
 /** Those that decide whether a port on a Kube-OVN attachment gets the VM's frames. */
 const FLOODING_ANNOTATION = /\.ovn(\.\w+)?\.kubernetes\.io\/(layer2_forward|port_security)$/;
 /** Inline cloud-init data may hold passwords, and every agent can read a GuestPair. The standby gets a copy of the image. */
-const CLOUD_INIT_KINDS = ["cloudInitNoCloud", "cloudInitConfigDrive"] as const;
-const CLOUD_INIT_FIELDS = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
+export const CLOUD_INIT_KINDS = ["cloudInitNoCloud", "cloudInitConfigDrive"] as const;
+export const CLOUD_INIT_FIELDS = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
 /** All annotations of a GuestPair together may have 256 KiB. */
 const TEMPLATE_LENGTH_MAX = 65_536;
 const POD_LENGTH_MAX = 16_384;

@@ -60,5 +60,5 @@ export const isOffOnPurpose = ({ power, primary, conditions = [] }: ProtectedVmS
 export const isUnstarted = ({ primary }: PairView, own: PairSide): boolean =>
   primary === own && own.report?.wantedShape !== undefined;
 
-export const hasLasted = (since: string | undefined, seconds: number, { nowMs }: Observed): boolean =>
+export const hasLasted = (since: string | undefined, seconds: number, { nowMs }: Observed<"nowMs">): boolean =>
   since !== undefined && elapsedSince(Date.parse(since), nowMs) >= seconds * 1_000;

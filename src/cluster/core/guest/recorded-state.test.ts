@@ -3,7 +3,7 @@ import type { Observed } from "./plan-types.ts";
 import { encodeStall, readStall, wasDeleting } from "./recorded-state.ts";
 
 const stalled = (reason: string) => [{ type: "Stalled", status: "True", reason, message: "shown" }];
-const after = (previous: object) => ({ previous }) as Pick<Observed, "previous">;
+const after = (previous: object) => ({ previous }) as Observed<"previous">;
 
 test("a stall is remembered while the condition reports a refusal", () => {
   const stall = encodeStall({ reason: "RestoreUnconfirmed", message: "confirm it" });

@@ -6,7 +6,7 @@ import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { RECORDED_STALL_REASONS, type Stall, STALL_MESSAGE_LENGTH_MAX } from "../../../api/stall.ts";
 import type { Observed } from "./plan-types.ts";
 
-type Previous = Pick<Observed, "previous">;
+type Previous = Observed<"previous">;
 
 /** Undefined for a stall that the next plan would find again by itself. */
 export function encodeStall(

@@ -29,6 +29,7 @@ import {
   type InstanceInterface,
   type InstanceVolume,
 } from "../../../api/kube-types.ts";
+import { CLOUD_INIT_KINDS, CLOUD_INIT_FIELDS } from "./pinned-template.ts";
 
 type GuestDescription = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
 type Machine = GuestDescription["machine"];
@@ -171,16 +172,14 @@ function encodeInstanceSpec(source: GuestSource, original: InstanceSpec, { uid }
 const findInterface = ({ spec }: GuestSource, device: InstanceInterface): InstanceInterface =>
   listInstanceInterfaces(spec).find(({ name }) => name === device.name) ?? device;
 
-const USER_DATA = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
-
 /** User data often contains passwords, and the guest is already provisioned. KubeVirt requires a non-empty value. */
 function dropUserData(volume: InstanceVolume): Json {
-  const changed = (["cloudInitNoCloud", "cloudInitConfigDrive"] as const).flatMap((kind) => {
+  const changed = CLOUD_INIT_KINDS.flatMap((kind) => {
     const given = volume[kind];
     if (!isJson(given)) {
       return [];
     }
-    const remaining = Object.fromEntries(Object.entries(given).filter(([field]) => !USER_DATA.includes(field)));
+    const remaining = Object.fromEntries(Object.entries(given).filter(([field]) => !CLOUD_INIT_FIELDS.includes(field)));
     return [[kind, Object.keys(remaining).length === 0 ? { userData: "#cloud-config\n" } : remaining] as const];
   });
   return { ...volume, ...Object.fromEntries(changed) };

@@ -14,7 +14,7 @@ import { asText } from "../../../lib/json-merge.ts";
 /** ProtectedVM annotation with the UID of the one VirtualMachine that may replace the adopted one. */
 const OVERWRITE_ANNOTATION = "twinrun.dev/overwrite-virtual-machine";
 
-export function isVmReplaced(observed: Observed): boolean {
+export function isVmReplaced(observed: Observed<"findVmi" | "pair" | "protectedVm" | "virtualMachine">): boolean {
   const { pair, virtualMachine, protectedVm } = observed;
   if (pair === undefined || virtualMachine === undefined) {
     return false;
@@ -38,7 +38,7 @@ const createdAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata
  * Heuristic for pairs from earlier releases, which record no UID. A VirtualMachine is older than its pair, unless such
  * a release adopted a later one, in which case that one's VMI is already a side.
  */
-function seemsReplaced({ findVmi }: Observed, pair: GuestPair, virtualMachine: ClusterObject): boolean {
+function seemsReplaced({ findVmi }: Observed<"findVmi">, pair: GuestPair, virtualMachine: ClusterObject): boolean {
   const { namespace = "", name } = virtualMachine.metadata;
   const vmi = findVmi({ namespace, name });
   const isSide =
@@ -47,7 +47,7 @@ function seemsReplaced({ findVmi }: Observed, pair: GuestPair, virtualMachine: C
   return !isSide && createdAtMs(virtualMachine) > createdAtMs(pair);
 }
 
-export function formatVmReplaced({ virtualMachine }: Observed): string {
+export function formatVmReplaced({ virtualMachine }: Observed<"virtualMachine">): string {
   const { name = "", uid = "" } = virtualMachine?.metadata ?? {};
   return (
     `VirtualMachine ${name} is not the one that was adopted, and is left alone. To make it a replica of the VM, which ` +

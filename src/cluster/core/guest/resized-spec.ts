@@ -155,7 +155,7 @@ export const listAttachedClaims = ({ disks = [] }: HardwareSpec = {}): readonly 
 
 /** The disk as the VM has it with this hardware. */
 export const findResizedDisk = (
-  observed: Observed,
+  observed: Observed<"protectedVm" | "virtualMachine">,
   hardware: HardwareSpec | undefined,
   disk: string,
 ): VmHardware["disks"][number] | undefined =>
@@ -163,7 +163,7 @@ export const findResizedDisk = (
 
 /** The claims that the hardware `to` attaches, and that the VM lacks with the hardware `from`. */
 export const listAddedClaims = (
-  observed: Observed,
+  observed: Observed<"protectedVm" | "virtualMachine">,
   from: HardwareSpec | undefined,
   to: HardwareSpec | undefined,
 ): readonly AttachedClaim[] =>
@@ -174,7 +174,7 @@ export const listAddedClaims = (
 
 /** The claims of `hardware` with which the VM has not run, so that only the holder has their data. */
 export const listUncopiedClaims = (
-  observed: Observed,
+  observed: Observed<"protectedVm" | "virtualMachine">,
   { notes: { resize } }: { readonly notes: GuestNotes },
   hardware: HardwareSpec | undefined,
 ): readonly AttachedClaim[] => listAddedClaims(observed, resize?.previous ?? resize?.applied, hardware);

@@ -11,14 +11,14 @@ type TaskFields = Pick<NonNullable<GuestPairSpec["recovery"]>, "snapshotTask" | 
 type VaultName = Pick<RestoreTerms, "uid" | "name">;
 
 const findInPhase = (
-  { previous }: Observed,
+  { previous }: Observed<"previous">,
   ...phases: readonly SnapshotOperation["phase"][]
 ): SnapshotOperation | undefined => {
   const operation = previous?.snapshots?.request;
   return operation !== undefined && phases.includes(operation.phase) ? operation : undefined;
 };
 
-export function findSnapshotHold(observed: Observed): string | undefined {
+export function findSnapshotHold(observed: Observed<"previous">): string | undefined {
   const operation = findInPhase(observed, "Stopping", "Finishing");
   return operation && `${operation.action === "Take" ? "for snapshot" : "for a restore to"} ${operation.target}`;
 }
@@ -27,7 +27,7 @@ export function findSnapshotHold(observed: Observed): string | undefined {
 export const needsOpenVolumes = (observed: Observed): boolean => findInPhase(observed, "Copying") !== undefined;
 
 /** A phrase that follows "waiting for", so that the VM's conditions show why it is down. */
-export function describeDiskCopy(observed: Observed): string | undefined {
+export function describeDiskCopy(observed: Observed<"previous">): string | undefined {
   const operation = findInPhase(observed, "Copying");
   return operation && `the ${operation.action === "Take" ? "snapshot" : "restore"}: ${operation.message}`;
 }
@@ -44,7 +44,7 @@ export function encodeTaskFields(observed: Observed, guest: VaultName): TaskFiel
 }
 
 function issueGrant(
-  { signRestoreGrant, nowMs }: Observed,
+  { signRestoreGrant, nowMs }: Observed<"nowMs" | "signRestoreGrant">,
   { uid, name }: VaultName,
   { action, point, requestedBy }: SnapshotOperation,
 ): string | undefined {
@@ -66,7 +66,7 @@ function encodeTask(
 }
 
 /** The names of the pod and the claim, in the operator's namespace, with which a disk is restored into a new claim. */
-export const copyFillerPrefixOf = ({ guest }: Pick<Observed, "guest">): string => `copy-${guest}-`;
+export const copyFillerPrefixOf = ({ guest }: Observed<"guest">): string => `copy-${guest}-`;
 
 export const isCopyFiller = (observed: Observed, { namespace, name }: ClusterObject["metadata"]): boolean =>
   namespace === observed.settings.namespace && name.startsWith(copyFillerPrefixOf(observed));

@@ -44,7 +44,7 @@ export function findReportExpiry(view: PairView | undefined, nowMs: number): num
 /** Undefined if the report is current, or there is no primary. */
 export function explainStaleReport(
   view: PairView | undefined,
-  { nowMs, leadingSinceMs }: Pick<Observed, "nowMs" | "leadingSinceMs">,
+  { nowMs, leadingSinceMs }: Observed<"nowMs" | "leadingSinceMs">,
 ): string | undefined {
   const primary = view?.primary;
   if (view === undefined || primary?.report === undefined) {

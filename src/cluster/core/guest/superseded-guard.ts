@@ -31,7 +31,7 @@ export function planAbandonExpiry(facts: {
   return isNeeded ? undefined : { actions: [{ tag: "clearRequest", annotation: FAILBACK_ANNOTATION }] };
 }
 
-const isAbandoned = ({ protectedVm }: Observed): boolean =>
+const isAbandoned = ({ protectedVm }: Observed<"protectedVm">): boolean =>
   protectedVm.metadata.annotations?.[FAILBACK_ANNOTATION] === "abandon";
 
 /** While no responsive node has a courier, the last reports count: those nodes would boot the VM when they are back. */

@@ -3,8 +3,9 @@
  * needs no permission to modify nodes.
  */
 import { MAINTENANCE_ANNOTATION } from "../../../api/requests.ts";
-import { isJson, readPath, readText } from "../../../lib/json-merge.ts";
+import { isJson, asText } from "../../../lib/json-merge.ts";
 import type { ClusterObject } from "./cluster-objects.ts";
+import type { Unchecked } from "../../../api/kube-types.ts";
 
 export type Maintenance = {
   readonly by: string;
@@ -25,14 +26,14 @@ export function findMaintenance(node: Pick<ClusterObject, "metadata"> | undefine
   }
   const parsed = parseAnnotation(text);
   return {
-    by: readText(parsed, "by") ?? "",
-    since: readText(parsed, "since") ?? "",
-    reason: readText(parsed, "reason") ?? (parsed === undefined ? text : ""),
-    wasCordoned: readPath(parsed, "wasCordoned") === true,
+    by: asText(parsed?.by) ?? "",
+    since: asText(parsed?.since) ?? "",
+    reason: asText(parsed?.reason) ?? (parsed === undefined ? text : ""),
+    wasCordoned: parsed?.wasCordoned === true,
   };
 }
 
-function parseAnnotation(text: string): unknown {
+function parseAnnotation(text: string): Unchecked<Maintenance> | undefined {
   try {
     const parsed: unknown = JSON.parse(text);
     return isJson(parsed) ? parsed : undefined;

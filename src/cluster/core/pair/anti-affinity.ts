@@ -14,12 +14,12 @@ export type AvoidedNodes = ReadonlyMap<string, string>;
 export const listAvoidedNodes = (observed: Observed): AvoidedNodes => toAvoidedNodes(listConflictingVms(observed));
 
 /** Lists the nodes to avoid because of older guests. */
-export const listNodesAvoidedForOlderVms = (observed: Observed): AvoidedNodes =>
+export const listNodesAvoidedForOlderVms = (observed: Observed<"neighbours" | "protectedVm">): AvoidedNodes =>
   toAvoidedNodes(
     listConflictingVms(observed).filter((other) => compareAge(other.protectedVm, observed.protectedVm) < 0),
   );
 
-function listConflictingVms({ protectedVm, neighbours }: Observed): readonly Neighbour[] {
+function listConflictingVms({ protectedVm, neighbours }: Observed<"neighbours" | "protectedVm">): readonly Neighbour[] {
   return neighbours.filter(
     (other) =>
       !isTerminating(other.protectedVm) &&

@@ -37,7 +37,7 @@ function isClearedByUser({ previous, protectedVm }: Observed, { term }: RebootNo
   return written !== undefined && written.term >= term && (isRequested || !written.pausesPlannedWork);
 }
 
-function findReboot(observed: Observed, view: PairView): RebootNote | undefined {
+function findReboot(observed: Observed<"nowMs">, view: PairView): RebootNote | undefined {
   const reported = view.sides.flatMap(({ node, report }) => {
     const { outcome, term = 0, at = "" } = report?.switchoverFailure ?? {};
     return outcome === "Rebooted" ? [{ term, node, at, isCleared: false }] : [];
@@ -46,7 +46,7 @@ function findReboot(observed: Observed, view: PairView): RebootNote | undefined 
 }
 
 /** An agent that restarted during the switchover, or is of an earlier release, does not report the reboot. */
-function findColdTarget({ nowMs }: Observed, view: PairView): RebootNote | undefined {
+function findColdTarget({ nowMs }: Observed<"nowMs">, view: PairView): RebootNote | undefined {
   const { pair, primary, term } = view;
   if (primary === undefined || !isCold(primary) || pair.spec.mode === "HighAvailability") {
     return undefined;
@@ -80,7 +80,7 @@ export function findPause(observed: Observed, view: PairView): string | undefine
 }
 
 /** Returns what an automatic switchover waits for after a failure, as a phrase that follows "it waits for". */
-export function findRetryDelay({ nowMs }: Observed, view: PairView): string | undefined {
+export function findRetryDelay({ nowMs }: Observed<"nowMs">, view: PairView): string | undefined {
   const failure = findAbortedSwitchover(view);
   if (failure === undefined) {
     return undefined;
@@ -113,7 +113,7 @@ export function reportSwitchoverFailure(observed: Observed, view: PairView | und
 
 /** The message for the VM whose reboot pauses automatic work. */
 export function describeOwnPause(
-  { protectedVm }: Observed,
+  { protectedVm }: Observed<"protectedVm">,
   failure: SwitchoverFailure | undefined,
 ): string | undefined {
   const { namespace = "", name } = protectedVm.metadata;

@@ -40,7 +40,7 @@ export type Group = {
 };
 
 /** Undefined for a guest without a group. */
-export function viewGroup(observed: Observed): Group | undefined {
+export function viewGroup(observed: Observed<"neighbours" | "pair" | "protectedVm">): Group | undefined {
   const { protectedVm, pair } = observed;
   const name = protectedVm.spec.failover.group;
   if (name === undefined) {

@@ -44,7 +44,7 @@ export function isNamedQuorum(splitSitePair: SplitSitePair | undefined, replicas
  * Lists the quorums that may hold the record of a guest whose pair is gone. They are read from the status, because the
  * SplitSitePair may have changed.
  */
-export function listOwnQuorums({ previous }: Observed): readonly PairQuorum["preferred"][] {
+export function listOwnQuorums({ previous }: Observed<"previous">): readonly PairQuorum["preferred"][] {
   return listQuorumsOf(previous?.quorum);
 }
 

@@ -45,7 +45,7 @@ function addSnapshotTask(observed: Observed, planned: PairRecovery | undefined):
 
 /** A guest sends to only one vault, so a failback (plan-failback.ts) takes precedence over a DRPolicy. */
 function planFailbackSpec(
-  { previous, pair }: Observed,
+  { previous, pair }: Observed<"pair" | "previous">,
   source: GuestSource,
   identity: GuestIdentity,
 ): PairRecovery | undefined {
@@ -95,7 +95,7 @@ function planPolicySpec(observed: Observed, source: GuestSource, identity: Guest
 
 /** The run strategy that is in effect (auto-restart.ts), if it restarts the VM. A recovered VM stays off by default. */
 function findRestartStrategy(
-  { protectedVm, pair, settings }: Observed,
+  { protectedVm, pair, settings }: Observed<"pair" | "protectedVm" | "settings">,
   { virtualMachine }: GuestSource,
 ): ProtectedVmSpec["runStrategy"] {
   const followsOwn = pair === undefined || (parseNotes(pair)?.followsRunStrategy ?? settings.followsRunStrategy);
@@ -106,7 +106,7 @@ function findRestartStrategy(
 }
 
 /** After cancelling a failback, a deletion would mistake its last report for one from the DRPolicy's vault. */
-const canStart = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
+const canStart = ({ drPolicy, protectedVm, previous }: Observed<"drPolicy" | "previous" | "protectedVm">): boolean =>
   drPolicy !== undefined &&
   allowsNamespace(drPolicy, protectedVm.metadata.namespace) &&
   isTrue(drPolicy.status?.conditions, "Ready") &&
@@ -117,7 +117,7 @@ function encodeGroup({ metadata, spec }: Observed["protectedVm"]): Pick<PairReco
   return group === undefined ? {} : { group: `${metadata.namespace}/${group}` };
 }
 
-function findCurrentSpec({ pair }: Observed, policy: string | undefined): PairRecovery | undefined {
+function findCurrentSpec({ pair }: Observed<"pair">, policy: string | undefined): PairRecovery | undefined {
   const recovery = pair?.spec.recovery;
   return recovery?.policy === policy ? recovery : undefined;
 }

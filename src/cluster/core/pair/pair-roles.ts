@@ -103,7 +103,7 @@ export function retainRoles(view: PairView): RolePlan {
 }
 
 /** For a VM that is stopped or stopping. A request that stayed would take effect at its next start, perhaps months later. */
-export function refuseRoleRequests({ protectedVm }: Observed, view: PairView): RolePlan {
+export function refuseRoleRequests({ protectedVm }: Observed<"protectedVm">, view: PairView): RolePlan {
   const reasons = [
     ["forceOwner", "OverrideRefused"],
     ["switchoverTo", "SwitchoverRefused"],
@@ -145,7 +145,7 @@ function planStart(view: PairView): RolePlan {
     : closeRequest(view, "start", { type: "Normal", reason: "Started", message: `the VM runs on ${primary.node}` });
 }
 
-function planHandBack(observed: Observed, view: PairView, node: string): RolePlan {
+function planHandBack(observed: Observed<"nowMs" | "protectedVm">, view: PairView, node: string): RolePlan {
   const { primary, isRedundant } = view;
   // The guest is about to be deleted, so it needs no clients on the other node.
   const unmet =
@@ -157,7 +157,7 @@ function planHandBack(observed: Observed, view: PairView, node: string): RolePla
 }
 
 /** Requests a switchover, and repeats the request after a timeout. */
-function requestSwitchover({ nowMs }: Observed, view: PairView, primary: string): RolePlan {
+function requestSwitchover({ nowMs }: Observed<"nowMs">, view: PairView, primary: string): RolePlan {
   const retained = retainRoles(view);
   const { roles } = view.pair.spec;
   const message = `the VM is moving to ${primary}`;
@@ -192,7 +192,7 @@ function closeRequest(
  * An override bypasses the quorum's rules, so the other side is checked instead: while its node, agent or report is
  * live, it may be running the guest or about to resume it.
  */
-function planOverride(observed: Observed, view: PairView, override: OverrideRequest | undefined): RolePlan {
+function planOverride(observed: Observed<"nowMs">, view: PairView, override: OverrideRequest | undefined): RolePlan {
   if (override === undefined) {
     const message =
       "the request must specify the user, node, reason and time; use kubectl twinrun failover --force-owner";
@@ -321,7 +321,7 @@ function findSwitchoverError(view: PairView, nowMs: number): string | undefined 
   return isTimedOut ? `the VM did not move within ${REQUEST_TIMEOUT_MS / 1000} s; check its conditions` : undefined;
 }
 
-function planFailover(observed: Observed, view: PairView, node: string): RolePlan {
+function planFailover(observed: Observed<"nowMs">, view: PairView, node: string): RolePlan {
   const close = (event: PlannedEvent): RolePlan => closeRequest(view, "failoverFrom", event);
   const isRequested = view.pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node;
   if (isRequested && view.primary !== undefined && view.primary.node !== node) {

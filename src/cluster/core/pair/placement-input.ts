@@ -52,5 +52,5 @@ export function encodePlacementInput(
   };
 }
 
-export const ruleOf = ({ protectedVm, splitSitePair }: Observed): PlacementRule =>
+export const ruleOf = ({ protectedVm, splitSitePair }: Observed<"protectedVm" | "splitSitePair">): PlacementRule =>
   resolvePlacement(protectedVm.spec.placement, splitSitePair);

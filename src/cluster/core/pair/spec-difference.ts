@@ -11,13 +11,13 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { findSourceInUse } from "../guest/pinned-template.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
 import { findSite, satisfiesPlacement } from "../objects/placement-rule.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import { listAvoidedNodes } from "./anti-affinity.ts";
 import { describeScatteredGroup, viewGroup } from "./guest-group.ts";
 import { ruleOf } from "./placement-input.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 type Exemptions = NonNullable<GuestNotes["exemptions"]>;
 
@@ -49,7 +49,7 @@ function findNodeDifference(observed: Observed, view: PairView, side: PairSide):
 }
 
 /** Of two nodes in one site, it is the standby's that is excluded. */
-function isExcluded(observed: Observed, view: PairView, side: PairSide): boolean {
+function isExcluded(observed: Observed<"protectedVm" | "splitSitePair">, view: PairView, side: PairSide): boolean {
   const [rule, { node }, peer] = [ruleOf(observed), side.state, peerOf(view, side).state.node];
   const isPeerAtFault =
     rule.tag === "sites" &&
@@ -83,7 +83,7 @@ function findClassDifference(observed: Observed, view: PairView, side: PairSide)
   );
 }
 
-const isPlacementExempt = (observed: Observed, { notes }: PairView): boolean =>
+const isPlacementExempt = (observed: Observed<"protectedVm" | "settings">, { notes }: PairView): boolean =>
   readExemptions(observed, notes).placement !== undefined;
 
 /** False while a rule that an earlier release has ignored would move the VirtualMachine's own replica. */
@@ -94,7 +94,7 @@ export const followsPlacement = (observed: Observed, view: PairView, side: PairS
  * True if an adopted VirtualMachine's own replica must wait for its node. So must one that stands in for it after an override.
  * Elsewhere the VM would lose its own claims and `virtctl`, so an installation with the earlier default needs a request for that.
  */
-export function isBoundToNode(observed: Observed, view: PairView, side: PairSide): boolean {
+export function isBoundToNode(observed: Observed<"protectedVm" | "settings">, view: PairView, side: PairSide): boolean {
   const { virtualMachineUid, override } = view.notes;
   const isOwn =
     side.isVirtualMachine || (virtualMachineUid !== undefined && override?.displacedOrigin?.node === side.node);
@@ -106,17 +106,17 @@ export function isBoundToNode(observed: Observed, view: PairView, side: PairSide
   );
 }
 
-export const encodeFirstExemptions = (observed: Observed): Exemptions => ({
+export const encodeFirstExemptions = (observed: Observed<"protectedVm" | "settings">): Exemptions => ({
   first: observed.protectedVm.spec.storage.first.storageClassName,
   second: observed.protectedVm.spec.storage.second.storageClassName,
   placement: observed.settings.movesEitherReplica === false ? digestPlacement(observed) : undefined,
 });
 
-const digestPlacement = ({ protectedVm: { spec } }: Observed): string =>
+const digestPlacement = ({ protectedVm: { spec } }: Observed<"protectedVm">): string =>
   sha256(JSON.stringify([spec.placement, spec.failover.group])).slice(0, 16);
 
 /** Leaves out those whose field has been edited. A pair of an earlier release has no note, and is exempt from the whole spec. */
-function readExemptions(observed: Observed, { exemptions }: GuestNotes): Exemptions {
+function readExemptions(observed: Observed<"protectedVm" | "settings">, { exemptions }: GuestNotes): Exemptions {
   const classes = encodeFirstExemptions(observed);
   if (exemptions === undefined) {
     return { ...classes, placement: digestPlacement(observed) };

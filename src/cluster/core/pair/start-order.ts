@@ -24,7 +24,7 @@ export function planStartAt(observed: Observed, view: PairView): string | undefi
 }
 
 /** The disks of an earlier guest may take hours to come from the vault, so the timeout begins only after that. */
-const awaitsRecovery = ({ neighbours, protectedVm: { spec } }: Observed): boolean =>
+const awaitsRecovery = ({ neighbours, protectedVm: { spec } }: Observed<"neighbours" | "protectedVm">): boolean =>
   neighbours.some(
     ({ protectedVm: other, pair }) =>
       other.spec?.recoverFrom?.use === "Takeover" &&
@@ -54,7 +54,7 @@ export function findStartBlocker(observed: Observed, view: PairView): string | u
 }
 
 /** A guest that is shut down or stalled does not delay others, unless a site shutdown has stopped it. */
-function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boolean {
+function hasStarted(observed: Observed<"agents" | "findVmi">, { protectedVm, pair }: Neighbour): boolean {
   if (pair === undefined) {
     return isStalled(protectedVm);
   }

@@ -6,7 +6,7 @@ import { elapsedSince } from "../../../lib/elapsed.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findCondition, isFinal, isTerminating, type Vmi } from "../objects/cluster-objects.ts";
-import type { GuestNotes } from "../objects/guest-notes.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 /** A refusal may be brief: a volume is being provisioned, or an earlier pod is terminating. */
 const GRACE_MS = 60_000;
@@ -19,7 +19,7 @@ const awaitsNode = (vmi: Vmi): boolean => vmi.status?.nodeName === undefined && 
 
 /** A resize has its own timeout, after which it restores the previous hardware. */
 export function findSchedulerRefusal(
-  { nowMs }: Observed,
+  { nowMs }: Observed<"nowMs">,
   { notes }: PairView,
   { vmi }: PairSide,
 ): SchedulerRefusal | undefined {
@@ -31,14 +31,14 @@ export function findSchedulerRefusal(
   return status === "False" ? { message, isLasting: elapsedSince(sinceMs, nowMs) >= GRACE_MS } : undefined;
 }
 
-export const listRefusingNodes = ({ nowMs }: Observed, { notes }: PairView): readonly string[] =>
+export const listRefusingNodes = ({ nowMs }: Observed<"nowMs">, { notes }: PairView): readonly string[] =>
   Object.entries(notes.unschedulable ?? {})
     .filter(([, at]) => elapsedSince(Date.parse(at), nowMs) < AVOIDED_FOR_MS)
     .map(([node]) => node);
 
 /** `replaced` is the side that leaves its node in this pass. */
 export function planUnschedulableNote(
-  observed: Observed,
+  observed: Observed<"nowMs">,
   view: PairView,
   replaced: PairSide | undefined,
 ): GuestNotes["unschedulable"] {

@@ -16,7 +16,7 @@ export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";
 
 /** Lists the pre-existing claims that the guest starts from. They are in the guest's namespace. */
 export function listOriginalClaims(
-  observed: Observed,
+  observed: Observed<"findClaim" | "listStateClaims" | "protectedVm">,
   source: GuestSource,
   volumes = listClaimVolumes(source),
 ): readonly Claim[] {
@@ -50,7 +50,7 @@ export function findUnreachable(observed: Observed, claims: readonly Claim[], no
   return `volume ${claim.metadata.namespace ?? ""}/${claim.metadata.name} is ${where}`;
 }
 
-function isReachable(observed: Observed, claim: Claim, node: ClusterNode): boolean {
+function isReachable(observed: Observed<"findVolume">, claim: Claim, node: ClusterNode): boolean {
   const volumeName = asText(claim.spec?.volumeName);
   if (volumeName === undefined) {
     const selected = readSelectedNode(claim);

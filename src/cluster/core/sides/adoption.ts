@@ -55,7 +55,7 @@ export function findUnmanagedVmi({ vmis, protectedVm }: Observed, source: GuestS
   );
 }
 
-export function mayRestart({ protectedVm }: Observed): boolean {
+export function mayRestart({ protectedVm }: Observed<"protectedVm">): boolean {
   return protectedVm.metadata.annotations?.[ALLOW_RESTART_ANNOTATION] === "true";
 }
 
@@ -79,7 +79,7 @@ export type Reservation = SidePlan & { readonly settlesInMs?: number };
  * by its claims, a little later. An instance that has no node yet, or has ended, is deleted without asking its owner.
  */
 export function planReservation(
-  { nowMs }: Observed,
+  { nowMs }: Observed<"nowMs">,
   { virtualMachine }: GuestSource,
   unmanaged: Vmi | undefined,
 ): Reservation {
@@ -132,7 +132,7 @@ export const isReserved = ({ virtualMachine }: Pick<GuestSource, "virtualMachine
   virtualMachine?.metadata.annotations?.[RESERVED_ANNOTATION] !== undefined;
 
 /** Reserves an adopted VirtualMachine for a new placement. Returns undefined if it is already reserved. */
-export function planReservationRenewal({ nowMs }: Observed, source: GuestSource): Action | undefined {
+export function planReservationRenewal({ nowMs }: Observed<"nowMs">, source: GuestSource): Action | undefined {
   const annotations = { [RESERVED_ANNOTATION]: new Date(nowMs).toISOString() };
   return source.virtualMachine === undefined || isReserved(source)
     ? undefined
@@ -282,14 +282,14 @@ export function planStoppedRelease(virtualMachine: VirtualMachine): Action | und
 }
 
 /** True once {@link planHalt} has begun. */
-export const isMarkedForHalt = ({ virtualMachine }: Observed): boolean =>
+export const isMarkedForHalt = ({ virtualMachine }: Observed<"virtualMachine">): boolean =>
   virtualMachine?.metadata.annotations?.[HALTED_ANNOTATION] !== undefined;
 
 /**
  * Halts an adopted VirtualMachine that must not run from its own disks. Returns no actions once done. The halt is
  * written into the undo patch, because its reason is no longer known once the pair is deleted.
  */
-export function planHalt(observed: Observed, reason: string): readonly Action[] {
+export function planHalt(observed: Observed<"findVmi" | "virtualMachine">, reason: string): readonly Action[] {
   const { virtualMachine, findVmi } = observed;
   const original = virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION];
   if (virtualMachine === undefined || original === undefined) {

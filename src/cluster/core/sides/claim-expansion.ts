@@ -22,7 +22,7 @@ const readProvisioner = ({ metadata }: Claim, storageClass: StorageClass | undef
   storageClass?.provisioner ?? metadata.annotations?.[PROVISIONER_ANNOTATION] ?? "";
 
 /** True if the disk grows without this claim. */
-export function isUnsized({ findStorageClass }: Observed, claim: Claim | undefined): boolean {
+export function isUnsized({ findStorageClass }: Observed<"findStorageClass">, claim: Claim | undefined): boolean {
   if (claim === undefined || claim.spec?.volumeMode === "Block") {
     return false;
   }

@@ -41,7 +41,7 @@ type DetachedVolume = {
 };
 
 /** True if `spec.hardware` adds the disk, so that its claims may exist before it is attached. */
-export const isRequestedDisk = ({ protectedVm }: Observed, disk: string): boolean =>
+export const isRequestedDisk = ({ protectedVm }: Observed<"protectedVm">, disk: string): boolean =>
   protectedVm.spec.hardware?.disks?.some(({ name, state }) => name === disk && state !== "Absent") === true;
 
 /** Lists the volumes of present sides whose disks the VM no longer has. */
@@ -170,7 +170,7 @@ type Copies = {
 };
 
 function describeWrongCopy(
-  { protectedVm }: Observed,
+  { protectedVm }: Observed<"protectedVm">,
   view: PairView,
   { side, own, copies }: Copies,
 ): string | undefined {

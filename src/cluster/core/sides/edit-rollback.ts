@@ -125,7 +125,7 @@ const listEdits = ({ previous, edited }: Attempt): readonly string[] => listTemp
 const isLabelField = (field: string): boolean => field.startsWith("metadata.labels.");
 
 /** Returns the time since `since`. Nothing starts without an operator, so the time without one does not count. */
-const measureWaitMs = ({ nowMs, leadingSinceMs = 0 }: Observed, since = ""): number =>
+const measureWaitMs = ({ nowMs, leadingSinceMs = 0 }: Observed<"leadingSinceMs" | "nowMs">, since = ""): number =>
   elapsedSince(Math.max(Date.parse(since), leadingSinceMs), nowMs);
 
 /** True if the VM is being started, with another fixed part than `template`. */

@@ -6,7 +6,7 @@
  */
 import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
+import { type Json, readText, asObjects, type UncheckedList } from "../../../lib/json-merge.ts";
 import type { PairSide } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findCondition, type LauncherPod } from "../objects/cluster-objects.ts";
@@ -36,7 +36,7 @@ export function findMissingNetwork(observed: Observed, { vmi, state }: PairSide)
   };
 }
 
-const findReady = ({ previous }: Observed): { readonly lastTransitionTime?: string } | undefined =>
+const findReady = ({ previous }: Observed<"previous">): { readonly lastTransitionTime?: string } | undefined =>
   previous?.conditions?.find(({ type }) => type === "Ready");
 
 const parseTime = (time: string | null | undefined): number => Date.parse(time ?? "") || 0;
@@ -61,7 +61,7 @@ function findUnattached({ metadata: { namespace = "", annotations = {} } }: Laun
 
 function parseList(text = "[]"): readonly Json[] {
   try {
-    return readObjects({ list: JSON.parse(text) as unknown }, "list");
+    return asObjects(JSON.parse(text) as UncheckedList<Json>);
   } catch {
     return [];
   }

@@ -58,10 +58,10 @@ function planObjectCleanup(observed: Observed, evidence: DeletionEvidence, reaso
 
 const remove = (actions: readonly Action[], message: string): Removal => ({ tag: "remove", actions, message });
 
-const isOwn = ({ metadata }: Vmi, { protectedVm }: Observed, name: string | undefined): boolean =>
+const isOwn = ({ metadata }: Vmi, { protectedVm }: Observed<"protectedVm">, name: string | undefined): boolean =>
   name !== undefined && metadata.name === name && metadata.namespace === protectedVm.metadata.namespace;
 
-function isOnLostNode({ status }: Vmi, { nodes, agents, nowMs }: Observed): boolean {
+function isOnLostNode({ status }: Vmi, { nodes, agents, nowMs }: Observed<"agents" | "nodes" | "nowMs">): boolean {
   const node = status?.nodeName;
   const sinceMs = node === undefined ? undefined : readNodeState(node, nodes, agents).unavailableSinceMs;
   return sinceMs !== undefined && nowMs - sinceMs >= LOSS_GRACE_MS;

@@ -72,7 +72,7 @@ function readTermination(
 const formatContainerError = (name: string, reason: string, message: string): string =>
   `container ${name} of its pod: ${[reason, message.trim()].filter((part) => part !== "").join(": ")}`;
 
-export function findInstanceError({ launchers }: Observed, { vmi, node }: PairSide): string | undefined {
+export function findInstanceError({ launchers }: Observed<"launchers">, { vmi, node }: PairSide): string | undefined {
   if (vmi === undefined) {
     return undefined;
   }

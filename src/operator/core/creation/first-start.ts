@@ -81,7 +81,7 @@ function planTimes(observed: Observed, own: PairSide, note: FirstStartNote = {})
   return { since: note.since ?? now, failingSince: note.failingSince ?? (isFailing ? now : undefined) };
 }
 
-function findError(observed: Observed, own: PairSide): string | undefined {
+function findError(observed: Observed<"launchers" | "refusal" | "virtualMachine">, own: PairSide): string | undefined {
   const { virtualMachine, refusal } = observed;
   const failure = virtualMachine && findCondition(virtualMachine, "Failure");
   return findInstanceError(observed, own) ?? (failure?.status === "True" ? failure.message : refusal);

@@ -52,13 +52,13 @@ import type { VmSpec } from "../../../api/kube-types.ts";
  * True if an adopted VM has left its VirtualMachine's volumes for good. Volumes that an override has retired do not count, because
  * the VM returns to them once a user releases them.
  */
-export const hasLeftOwnVolumes = ({ protectedVm }: Observed, { notes, sides }: PairView): boolean =>
+export const hasLeftOwnVolumes = ({ protectedVm }: Observed<"protectedVm">, { notes, sides }: PairView): boolean =>
   protectedVm.spec.virtualMachineRef !== undefined &&
   readDisplacedOrigin(notes) === undefined &&
   !sides.some(({ isVirtualMachine }) => isVirtualMachine);
 
 /** Selects the heir: the replica whose claims the VirtualMachine gets. One in the shared namespace has none that it could use. */
-function findHeir({ protectedVm }: Observed, view: PairView): PairSide {
+function findHeir({ protectedVm }: Observed<"protectedVm">, view: PairView): PairSide {
   const owner = findOwnerSide(view);
   const peer = peerOf(view, owner);
   const [preferred, other] = view.hasShutDown ? [owner, peer] : [peer, owner];
@@ -189,7 +189,7 @@ function isHeirReady(context: GuestContext, view: PairView, heir: PairSide): boo
 }
 
 /** Finds the VirtualMachine's former VMI, which stays while its node is down. The next one needs its name. */
-const findFormerVmi = ({ virtualMachine, findVmi }: Observed): Vmi | undefined =>
+const findFormerVmi = ({ virtualMachine, findVmi }: Observed<"findVmi" | "virtualMachine">): Vmi | undefined =>
   virtualMachine && findVmi({ namespace: virtualMachine.metadata.namespace ?? "", name: virtualMachine.metadata.name });
 
 /** True once the VirtualMachine names the heir's claims. The heir's firmware state may then be relabelled, and seem lost. */

@@ -48,7 +48,7 @@ const RECORD_ANNOTATION = "twinrun.dev/conversion";
 
 type PendingVm = { readonly virtualMachine: VirtualMachine; readonly record: ConversionRecord };
 
-const namespaceOf = ({ protectedVm }: Observed): string => protectedVm.metadata.namespace ?? "";
+const namespaceOf = ({ protectedVm }: Observed<"protectedVm">): string => protectedVm.metadata.namespace ?? "";
 
 function findPendingVm(observed: Observed): PendingVm | undefined {
   const name = observed.previous?.convertsTo;
@@ -156,7 +156,7 @@ export function planConvertedVm(observed: Observed, view: PairView | undefined, 
 }
 
 /** Never Manual or Once: they leave a VM off that powers itself off, as a template does, but allow no start or no restart. */
-const chooseRunStrategy = ({ protectedVm }: Observed): ConversionRecord["runStrategy"] =>
+const chooseRunStrategy = ({ protectedVm }: Observed<"protectedVm">): ConversionRecord["runStrategy"] =>
   protectedVm.spec.runStrategy === "Always" ? "Always" : "RerunOnFailure";
 
 type DesiredVm = { readonly name: string; readonly spec: InstanceSpec; readonly record: ConversionRecord };

@@ -126,7 +126,7 @@ function isPeerBehind(observed: Observed, view: PairView): boolean {
 
 /** Explains why the adopted VirtualMachine will not have the VM's disks afterwards; undefined if it will. */
 export function findMissingOriginal(
-  observed: Observed,
+  observed: Observed<"findVmi" | "pair" | "protectedVm" | "virtualMachine">,
   view: PairView,
   context: GuestContext | undefined,
 ): string | undefined {
@@ -179,7 +179,7 @@ export const findRetainedSide = (observed: Observed, view: PairView): PairSide |
     ? findSurvivingSide(observed, view)
     : (view.sides.find(({ isOrigin }) => isOrigin) ?? view.sides.find(hasUserClaims));
 
-export const isDiscarded = ({ protectedVm }: Observed): boolean =>
+export const isDiscarded = ({ protectedVm }: Observed<"protectedVm">): boolean =>
   protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
 /**

@@ -18,7 +18,7 @@ import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
 const JOINT_DELETION_MS = 5_000;
 
 /** True for the first seconds of a deletion that no user has confirmed. */
-export const mayBeJointDeletion = ({ protectedVm: { metadata }, nowMs }: Observed): boolean =>
+export const mayBeJointDeletion = ({ protectedVm: { metadata }, nowMs }: Observed<"nowMs" | "protectedVm">): boolean =>
   metadata.labels?.[ALLOW_DELETE_LABEL] !== "true" &&
   elapsedSince(Date.parse(metadata.deletionTimestamp ?? ""), nowMs) < JOINT_DELETION_MS;
 

@@ -228,7 +228,7 @@ function planVolumeCheck(observed: Observed, view: PairView): DeletionStep {
   return { tag: "handBack", node, message, check: isNeeded ? buildFinalCheck(observed, view) : undefined };
 }
 
-const hasUncheckedVolumes = (observed: Observed, view: PairView): boolean =>
+const hasUncheckedVolumes = (observed: Observed<"protectedVm">, view: PairView): boolean =>
   canCheckVolumes(findOwnerSide(view)) && findCheckResult(view, buildFinalCheck(observed, view)) === undefined;
 
 /** True if the step begins the end of the protection. A release cannot be taken back once it was requested. */
@@ -438,7 +438,7 @@ function planUnstarted({ guest }: Observed, view: PairView, { vmi }: PairSide, v
   return remove([action], "deleting the objects created so far");
 }
 
-const hasFailedBack = ({ previous }: Observed): boolean =>
+const hasFailedBack = ({ previous }: Observed<"previous">): boolean =>
   ["Returned", "Overtaken"].includes(previous?.recovery?.return?.phase ?? "");
 
 /**
@@ -488,7 +488,7 @@ function planWithLostPair(observed: Observed): DeletionStep | undefined {
 }
 
 /** True if the migration's source is the only running VMI, so its disks are current. */
-function isStillAtSource(observed: Observed): boolean {
+function isStillAtSource(observed: Observed<"previous" | "virtualMachine" | "vmis">): boolean {
   const { phase, instanceUid } = observed.previous?.liveProtection ?? {};
   const [only, ...others] = observed.vmis.filter(mayHaveGuest);
   const isSource = only !== undefined && instanceUid !== undefined && only.metadata.uid === instanceUid;

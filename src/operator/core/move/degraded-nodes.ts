@@ -6,12 +6,12 @@
  * node's failure could do later. A standby that is not in sync moves to a healthy node, if there is one.
  */
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
-import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { listNodeFaults } from "../../../cluster/core/objects/node-problems.ts";
 import { EVACUATION_COOLDOWN_MS, formatHardwarePart } from "../../../cluster/core/faults/hardware-faults.ts";
 import { listSideHardware, type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 const findPrediction = (side: PairSide): HardwareFault | undefined =>
   listSideHardware(side).find(({ predictsLoss }) => predictsLoss);
@@ -20,7 +20,7 @@ function findOneSidedFault({ settings }: Observed, side: PairSide, other: PairSi
   return settings.hardwarePolicy === "Move" && findPrediction(other) === undefined ? findPrediction(side) : undefined;
 }
 
-const isInCooldown = ({ nowMs }: Observed, { notes }: PairView, node: string): boolean =>
+const isInCooldown = ({ nowMs }: Observed<"nowMs">, { notes }: PairView, node: string): boolean =>
   Math.abs(nowMs - Date.parse(notes.fled?.[node] ?? "")) < EVACUATION_COOLDOWN_MS;
 
 /** Returns the reason for a switchover, if any. A node that is being drained is never the target. */
@@ -42,7 +42,7 @@ export function shouldAvoidStandby(observed: Observed, view: PairView): boolean 
   return primary !== undefined && findOneSidedFault(observed, peerOf(view, primary), primary) !== undefined;
 }
 
-export const isDegradedSide = ({ settings }: Observed, side: PairSide): boolean =>
+export const isDegradedSide = ({ settings }: Observed<"settings">, side: PairSide): boolean =>
   settings.hardwarePolicy === "Move" && findPrediction(side) !== undefined;
 
 /**
@@ -64,7 +64,7 @@ export function listDegradedNodes(observed: Observed, view: PairView): readonly 
 
 /** Records the degraded node that the guest is leaving, for any reason, and the one whose side is `replaced`. */
 export function planEvacuationNote(
-  observed: Observed,
+  observed: Observed<"nowMs" | "settings">,
   view: PairView,
   { roles, rolesAt }: RolePlan,
   replaced: PairSide | undefined,

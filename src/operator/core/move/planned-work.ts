@@ -113,7 +113,7 @@ function findRequest(observed: Observed, view: PairView, input: WorkInput): Work
  * first. Maintenance and failing hardware get none, because their replica is lost in any case.
  */
 function findOptionalRequest(
-  observed: Observed,
+  observed: Observed<"protectedVm">,
   view: PairView,
   standby: PairSide,
   input: WorkInput,
@@ -146,7 +146,7 @@ function findRelocation({ substitute, misplaced, move }: WorkInput): WorkRequest
 
 /** Requests the return after a live protection. It undoes only that move, so a later switchover or failover stays in effect. */
 function findSwitchBack(
-  { protectedVm: { spec } }: Observed,
+  { protectedVm: { spec } }: Observed<"protectedVm">,
   { notes }: PairView,
   standby: PairSide,
 ): WorkRequest | undefined {
@@ -216,7 +216,7 @@ function findEarlier({ others, nowMs }: Observed, { pair }: PairView, turnAt: st
 }
 
 /** True while the work that started in this turn is in progress. */
-function holdsTurn({ nowMs }: Observed, view: PairView, substitute: ClusterNode | undefined): boolean {
+function holdsTurn({ nowMs }: Observed<"nowMs">, view: PairView, substitute: ClusterNode | undefined): boolean {
   const { primary, notes, isRedundant, hasShutDown } = view;
   if (!isFresh(notes.turnAt, nowMs) || isRedundant || hasShutDown) {
     return false;
@@ -236,7 +236,7 @@ function findSettled({ sides, primary, hasShutDown, isNew }: PairView, hasMoves:
 }
 
 /** True while agents of two revisions run. The agent of a node that is down is not replaced, and does not count. */
-export function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
+export function areAgentsUpgrading({ agents, nodes }: Observed<"agents" | "nodes">): boolean {
   const ready = nodes.filter(isNodeReady);
   const names = new Set(ready.map(({ metadata }) => metadata.name));
   const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
@@ -254,7 +254,7 @@ export function findPodNetworkBlocker(observed: Observed, view: PairView): strin
     : undefined;
 }
 
-export function listGroupMembers(observed: Observed): Observed["neighbours"] {
+export function listGroupMembers(observed: Observed<"neighbours" | "protectedVm">): Observed["neighbours"] {
   const { group } = observed.protectedVm.spec.failover;
   return group === undefined
     ? []

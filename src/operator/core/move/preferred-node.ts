@@ -9,12 +9,12 @@ import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-op
 import { isCordoned, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findCondition } from "../../../cluster/core/objects/cluster-objects.ts";
-import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { readReplicaNodeState } from "../../../cluster/core/objects/drain-taint.ts";
 import { listNodeFaults } from "../../../cluster/core/objects/node-problems.ts";
 import { findUntoleratedTaint } from "../../../cluster/core/objects/node-rules.ts";
 import { listDegradedNodes } from "./degraded-nodes.ts";
 import type { RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 const DELAY_FIRST_MS = 60_000;
 const DELAY_FACTOR = 5;
@@ -83,7 +83,7 @@ function hasFault(observed: Observed, view: PairView, name: string, side: PairSi
 }
 
 function findDelay(
-  observed: Observed,
+  observed: Observed<"nodes" | "nowMs" | "previous" | "protectedVm">,
   view: PairView,
   primary: PairSide,
   { node: name, failures }: PreferredNote,

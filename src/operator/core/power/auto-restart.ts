@@ -8,10 +8,10 @@ import { isSideInMaintenance, listSideHardware, type PairView } from "../../../c
 import type { Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide, readPower, hasLasted } from "../../../cluster/core/guest/power-view.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
-import type { GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { readRunStrategy } from "../../../cluster/core/guest/run-strategy.ts";
 import { findAdoptedVm } from "./kubevirt-requests.ts";
 import type { PendingRestart } from "./power-state.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 const BACKOFF_SECONDS_MIN = 10;
 const BACKOFF_SECONDS_MAX = 300;
@@ -70,13 +70,13 @@ function hasFailed(view: PairView): boolean {
 const backoffSecondsOf = ({ count }: RestartNote): number =>
   count === 0 ? 0 : Math.min(BACKOFF_SECONDS_MAX, BACKOFF_SECONDS_MIN * 2 ** (count - 1));
 
-function encodeNote(observed: Observed, cycle: number, before: RestartNote | undefined): RestartNote {
+function encodeNote(observed: Observed<"nowMs">, cycle: number, before: RestartNote | undefined): RestartNote {
   const isRepeated = before !== undefined && !hasLasted(before.at, backoffSecondsOf(before) + STABLE_SECONDS, observed);
   return { cycle, at: new Date(observed.nowMs).toISOString(), count: isRepeated ? before.count + 1 : 0 };
 }
 
 /** Returns when the restart is due. A VM on a node that is about to lose power was probably shut down for that reason. */
-function findWait(observed: Observed, view: PairView, note: RestartNote): PendingRestart {
+function findWait(observed: Observed<"nowMs">, view: PairView, note: RestartNote): PendingRestart {
   const owner = findOwnerSide(view);
   if (isSideInMaintenance(owner)) {
     return { isDue: false, when: `when the maintenance of ${owner.node} ends` };

@@ -103,5 +103,5 @@ function classify({ spec, status }: VirtualMachine, own: PairSide, view: PairVie
 }
 
 /** True until KubeVirt has removed its request for a start. It would recreate a VMI that is deleted before that. */
-export const isStartPending = ({ virtualMachine }: Observed, side: PairSide): boolean =>
+export const isStartPending = ({ virtualMachine }: Observed<"virtualMachine">, side: PairSide): boolean =>
   side.isVirtualMachine && virtualMachine !== undefined && listRequests(virtualMachine)[0]?.action === "Start";

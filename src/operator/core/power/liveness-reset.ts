@@ -19,7 +19,7 @@ const REQUEST_PREFIX = "liveness-probe/";
 type Failure = { readonly request: string; readonly message: string };
 
 /** True while a failed probe does not count. The agent discards most such failures too, but its report may be older. */
-function isInterrupted({ protectedVm }: Observed, view: PairView): boolean {
+function isInterrupted({ protectedVm }: Observed<"protectedVm">, view: PairView): boolean {
   const courier = findCourier(view);
   return (
     isStopRequested(view) ||
@@ -30,7 +30,7 @@ function isInterrupted({ protectedVm }: Observed, view: PairView): boolean {
   );
 }
 
-function findFailure(observed: Observed, view: PairView): Failure | undefined {
+function findFailure(observed: Observed<"protectedVm">, view: PairView): Failure | undefined {
   const { report, vmi } = findRunningSide(view) ?? {};
   if (report?.livenessFailure === undefined || view.notes.liveness === undefined || isInterrupted(observed, view)) {
     return undefined;
@@ -41,14 +41,14 @@ function findFailure(observed: Observed, view: PairView): Failure | undefined {
 }
 
 /** True if the pending reset is for a failure that has ended, for example with a failover. */
-export function isResetObsolete(observed: Observed, view: PairView): boolean {
+export function isResetObsolete(observed: Observed<"protectedVm">, view: PairView): boolean {
   const request = observed.protectedVm.metadata.annotations?.[powerAnnotations.reset] ?? "";
   return request.startsWith(REQUEST_PREFIX) && request !== findFailure(observed, view)?.request;
 }
 
 type Request = { readonly action: Action; readonly event: PlannedEvent };
 
-export function planLivenessReset(observed: Observed, view: PairView): readonly Request[] {
+export function planLivenessReset(observed: Observed<"protectedVm">, view: PairView): readonly Request[] {
   const { reset, restart, forceStop } = powerAnnotations;
   const failure = findFailure(observed, view);
   if (failure === undefined || [reset, restart].some((each) => hasPowerRequest(observed, each))) {
@@ -75,7 +75,7 @@ export function planLivenessReset(observed: Observed, view: PairView): readonly 
 
 /** The probe as the agents get it; see api/liveness-probe.ts. */
 export function planLivenessNote(
-  { launchers }: Observed,
+  { launchers }: Observed<"launchers">,
   { spec, virtualMachine }: GuestSource,
   { sides }: PairView,
 ): GuestNotes["liveness"] {

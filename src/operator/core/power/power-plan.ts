@@ -272,7 +272,7 @@ const refuse = (annotation: string, message: string): PowerStep => ({
   event: { type: "Warning", reason: "PowerRefused", message },
 });
 
-function recordRequest({ protectedVm: { metadata } }: Observed, action: Action): Action {
+function recordRequest({ protectedVm: { metadata } }: Observed<"protectedVm">, action: Action): Action {
   if (action.tag !== "clearRequest") {
     return action;
   }
@@ -280,7 +280,7 @@ function recordRequest({ protectedVm: { metadata } }: Observed, action: Action):
   return { ...action, resultAnnotations: { ...action.resultAnnotations, ...last } };
 }
 
-function planRepeated({ protectedVm: { metadata } }: Observed): readonly PowerStep[] {
+function planRepeated({ protectedVm: { metadata } }: Observed<"protectedVm">): readonly PowerStep[] {
   return Object.values(powerAnnotations)
     .filter((each) => isRepeatedRequest(metadata.annotations, each))
     .map((each) => {
@@ -337,7 +337,7 @@ function planReset({ observed, view }: PowerInput, isStopping: boolean): readonl
   return hasLasted(delayed.since, RESET_DELAY_SECONDS_MAX, observed) ? [refuse(reset, message)] : [];
 }
 
-const explainResetWait = ({ protectedVm }: Observed): string | undefined =>
+const explainResetWait = ({ protectedVm }: Observed<"protectedVm">): string | undefined =>
   findDelayedReset(protectedVm.metadata.annotations) === undefined ? undefined : "KubeVirt to reset the VM";
 
 /** Removes requests whose effect is in the GuestPair. A leftover force-stop would cut the next shutdown short. */
@@ -382,7 +382,7 @@ function mayDelete({ observed, view }: PowerInput, side: PairSide, { since, stop
     : hasSideStopped(view, side) || isSideDown(side) || isOverdue;
 }
 
-const planDelete = ({ guest }: Observed, { vmi }: PairSide, reason: string): readonly Action[] =>
+const planDelete = ({ guest }: Observed<"guest">, { vmi }: PairSide, reason: string): readonly Action[] =>
   vmi === undefined || isTerminating(vmi) || isUnmanagedVmi(vmi, guest) ? [] : [deleteInstance(vmi, reason)];
 
 /** Completes "the VM is stopped". */

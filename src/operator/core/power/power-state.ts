@@ -55,7 +55,7 @@ const FORCED_SECONDS_MAX = 1;
 /** A VM that has not started by then is down. */
 const START_TIMEOUT_SECONDS = 300;
 
-export const hasPowerRequest = ({ protectedVm: { metadata } }: Observed, annotation: string): boolean =>
+export const hasPowerRequest = ({ protectedVm: { metadata } }: Observed<"protectedVm">, annotation: string): boolean =>
   metadata.annotations?.[annotation] !== undefined && !isRepeatedRequest(metadata.annotations, annotation);
 
 export function stepPower(input: PowerInput): PairPower {
@@ -175,7 +175,7 @@ const findGraceSeconds = (view: PairView): number =>
   );
 
 /** Includes the time that the VM may wait for those before it in the start order. */
-export function findStartTimeoutSeconds({ protectedVm }: Observed): number {
+export function findStartTimeoutSeconds({ protectedVm }: Observed<"protectedVm">): number {
   const { order, waitSeconds } = protectedVm.spec.start;
   return START_TIMEOUT_SECONDS + (order > 0 ? waitSeconds : 0);
 }

@@ -95,7 +95,7 @@ function findEnd({ observed, view, request }: HoldInput, { until, bootIds }: Shu
 }
 
 /** Empty while a node is still up in its old boot, because it may be about to lose power. One that is down may never return. */
-function listRebooted({ nodes }: Observed, bootIds: ShutdownRequest["bootIds"]): readonly string[] {
+function listRebooted({ nodes }: Observed<"nodes">, bootIds: ShutdownRequest["bootIds"]): readonly string[] {
   const up = nodes.filter((node) => Object.hasOwn(bootIds, node.metadata.name) && isNodeReady(node));
   const isOld = up.some(({ metadata, status }) => status?.nodeInfo?.bootID === bootIds[metadata.name]);
   return isOld ? [] : up.map(({ metadata }) => metadata.name);
@@ -121,7 +121,7 @@ function findEarlierStop({ observed, view }: HoldInput, shutdown: ShutdownReques
 
 const orderOf = ({ protectedVm }: Neighbour): number => protectedVm.spec?.start?.order ?? 0;
 
-const readStop = (observed: Observed, neighbour: Neighbour): OrderedStop => ({
+const readStop = (observed: Observed<"findVmi">, neighbour: Neighbour): OrderedStop => ({
   order: orderOf(neighbour),
   graceSeconds: readGraceSeconds((neighbour.pair?.spec?.sides ?? []).map(({ vmi }) => observed.findVmi(vmi))),
 });

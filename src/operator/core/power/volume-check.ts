@@ -30,7 +30,7 @@ import { needsOpenVolumes } from "../../../cluster/core/guest/snapshot-needs.ts"
 const INSPECTION_MS = 5_000;
 
 /** The check of the owner's disks at the end of the protection. */
-export const buildFinalCheck = ({ protectedVm }: Observed, view: PairView): VolumeCheckRequest => ({
+export const buildFinalCheck = ({ protectedVm }: Observed<"protectedVm">, view: PairView): VolumeCheckRequest => ({
   node: findOwnerSide(view).node,
   at: protectedVm.metadata.deletionTimestamp ?? "",
 });
@@ -113,7 +113,7 @@ export function planCheckNote(
 }
 
 /** Returns the result of this cycle's check. Only a report with the role primary or standby comes from an engine that runs. */
-function readInspection({ nowMs }: Observed, view: PairView, side: PairSide): VolumeCheckNote["state"] {
+function readInspection({ nowMs }: Observed<"nowMs">, view: PairView, side: PairSide): VolumeCheckNote["state"] {
   const { role = "", power, content } = side.report ?? {};
   const isOfThisCheck = ["primary", "standby"].includes(role) && power?.cycle === readPower(view).cycle;
   return isOfThisCheck && (content?.isChecked ?? hasSettled(side, nowMs)) ? content?.state : undefined;

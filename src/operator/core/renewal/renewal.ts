@@ -18,7 +18,7 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { areAgentsUpgrading, findPodNetworkBlocker, listGroupMembers } from "../move/planned-work.ts";
 
 /** False while an agent is of an earlier release: it checks no trial, and its engine refuses a newer QEMU. */
-const canCheckTrials = (observed: Observed, { sides }: PairView): boolean =>
+const canCheckTrials = (observed: Observed<"agents" | "nodes">, { sides }: PairView): boolean =>
   sides.every(({ report }) => report?.checksTrials === true) && !areAgentsUpgrading(observed);
 
 type Step = {

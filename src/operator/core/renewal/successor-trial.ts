@@ -147,10 +147,10 @@ function planFailure(observed: Observed, note: TrialNote, found: TrialFailure): 
   };
 }
 
-const isOverdue = ({ nowMs }: Observed, { since }: TrialNote): boolean =>
+const isOverdue = ({ nowMs }: Observed<"nowMs">, { since }: TrialNote): boolean =>
   elapsedSince(Date.parse(since), nowMs) >= TRIAL_TIMEOUT_MS;
 
-function cannotStart({ nowMs }: Observed, vmi: Vmi): boolean {
+function cannotStart({ nowMs }: Observed<"nowMs">, vmi: Vmi): boolean {
   const ageMs = elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs);
   return (
     (findCondition(vmi, "PodScheduled")?.status === "False" && ageMs >= SCHEDULING_TIMEOUT_MS) ||
@@ -179,7 +179,7 @@ const readSyncError = (vmi: Vmi | undefined): string | undefined =>
   readProblem(vmi, "Synchronized")?.slice(0, MESSAGE_LENGTH_MAX);
 
 function explainMissingResult(
-  { launchers, refusal }: Observed,
+  { launchers, refusal }: Observed<"launchers" | "refusal">,
   { syncError }: TrialNote,
   vmi: Vmi | undefined,
 ): string {

@@ -17,7 +17,7 @@ import type { GuestNotes } from "../../../api/notes-schema.ts";
 /** KubeVirt polls the guest agent every few seconds, and may reach the API server later than the operator does. */
 const THAW_WITHIN_MS = 120_000;
 
-type ThawFacts = PairFacts<"view"> & { readonly context: { readonly observed: Pick<Observed, "nowMs"> } };
+type ThawFacts = PairFacts<"view"> & { readonly context: { readonly observed: Observed<"nowMs"> } };
 
 export function planThaw({ context, view }: ThawFacts): Required<Pick<Outcome, "actions" | "events">> {
   const { primary } = view;

@@ -83,7 +83,7 @@ function findUnfitClaim(observed: Observed, claim: Claim, next: GuestSource): st
   return findUnfilledClaim(observed, claim);
 }
 
-function findUnfilledClaim(observed: Observed, claim: Claim): string | undefined {
+function findUnfilledClaim(observed: Observed<"findDataVolume">, claim: Claim): string | undefined {
   const { name, annotations = {} } = claim.metadata;
   if (IMPORT_ANNOTATION in annotations && !(IMPORTED_ANNOTATION in annotations)) {
     return `the import into claim ${name} is not complete; repeat kubectl twinrun import to resume it`;

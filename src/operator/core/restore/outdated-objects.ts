@@ -36,7 +36,7 @@ export function planReportWait({ observed, view }: VmFacts<"observed" | "view">)
   };
 }
 
-const predatesLeader = (atMs: number, { leadingSinceMs = 0 }: Observed): boolean =>
+const predatesLeader = (atMs: number, { leadingSinceMs = 0 }: Observed<"leadingSinceMs">): boolean =>
   leadingSinceMs - atMs > PRIMARY_REPORT_AGE_MAX_MS;
 
 const isOldRequest = (observed: Observed, annotation: string): boolean =>
@@ -53,7 +53,7 @@ function refuseOldRequest(annotation: string): { readonly action: Action; readon
   };
 }
 
-function hasOnlyOldReports(observed: Observed, { primary, sides }: PairView): boolean {
+function hasOnlyOldReports(observed: Observed<"leadingSinceMs" | "nowMs">, { primary, sides }: PairView): boolean {
   const { nowMs, leadingSinceMs = 0 } = observed;
   const reports = (primary === undefined ? sides : [primary]).flatMap(({ report }) => report ?? []);
   return (

@@ -124,13 +124,13 @@ function looksRestored(observed: Observed): boolean {
 }
 
 /** Recognizes a backup of a release that wrote no id: the operator writes a status before the finalizer, and a restore drops it. */
-function hasRestoredFinalizer(observed: Observed): boolean {
+function hasRestoredFinalizer(observed: Observed<"previous" | "protectedVm">): boolean {
   const { finalizers = [], annotations = {} } = observed.protectedVm.metadata;
   const cameWithoutStatus = observed.previous?.guest === undefined || wasStalled(observed, "RestoreIncomplete");
   return annotations[ID_ANNOTATION] === undefined && finalizers.includes(FINALIZER) && cameWithoutStatus;
 }
 
-const formatNewIdHint = ({ protectedVm: { metadata } }: Observed): string =>
+const formatNewIdHint = ({ protectedVm: { metadata } }: Observed<"protectedVm">): string =>
   `annotate the ProtectedVM with ${ID_ANNOTATION}=${encodeId(metadata, metadata.uid ?? "")}`;
 
 const listOtherVolumes = (observed: Observed): readonly ClusterObject[] =>

@@ -82,7 +82,7 @@ export const planVolumeDeletion = (
  * disks back, which may have no record.
  */
 export function findReleaseBlocker(
-  { protectedVm }: Observed,
+  { protectedVm }: Observed<"protectedVm">,
   { notes }: PairView,
   reason: RetiredVolume["reason"],
 ): string | undefined {

@@ -159,7 +159,7 @@ function updateNote(observed: Observed, view: PairView, note: RetiredNote): Reti
 
 /** True if a user has released a claim of their own, which deletes nothing but its note. */
 function isGivenBack(
-  observed: Observed,
+  observed: Observed<"previous" | "protectedVm">,
   view: PairView,
   { uid, isManaged }: StoredVolume,
   reason: RetiredNote["reason"],

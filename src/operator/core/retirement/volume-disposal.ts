@@ -83,7 +83,7 @@ export function continuesPeer(observed: Observed, view: PairView): boolean {
   return hasSeenBoot(view, primary) && reportsNoConflict(observed, view, primary) && !isReverted(view, primary);
 }
 
-const findDoubt = (observed: Observed, view: PairView): unknown =>
+const findDoubt = (observed: Observed<"leadingSinceMs" | "nowMs">, view: PairView): unknown =>
   findGenerationConflict(view) ?? findOutdatedRecord(view) ?? explainStaleReport(view, observed);
 
 /**

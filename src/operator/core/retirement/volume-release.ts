@@ -19,6 +19,7 @@ import { type Action, limitActions, type Observed, type PlannedEvent } from "../
 import { findReleaseBlocker, formatClaims, listRetiredVolumes, planVolumeDeletion } from "./retired-list.ts";
 import { findStoredVolume } from "../../../cluster/core/sides/stored-volumes.ts";
 import type { VmFacts, Outcome } from "../../../cluster/core/operation.ts";
+import { parseJsonObject } from "../../../lib/json-merge.ts";
 
 const RECHECK_MS = 1_000;
 
@@ -47,26 +48,18 @@ export function planVolumeRelease({
   };
 }
 
-function parseRequest(text: string): ReleaseRequest | undefined {
-  try {
-    return releaseRequest.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
-}
-
 type Admission = { readonly accepted?: VolumeRelease; readonly refusal?: string };
 
 /** Accepts or refuses a request. A malformed or outdated one leaves the status alone, which is the basis of the next one. */
 function admitRequest(
-  observed: Observed,
+  observed: Observed<"previous" | "protectedVm">,
   view: PairView | undefined,
   retired: readonly RetiredVolume[],
   text: string,
 ): Admission {
   const { metadata } = observed.protectedVm;
   const last = observed.previous?.volumeRelease;
-  const request = parseRequest(text);
+  const request = releaseRequest.safeParse(parseJsonObject(text)).data;
   const command = formatReleaseCommand(metadata, ["CLAIM"]);
   if (request === undefined) {
     return { refusal: `annotation ${RELEASE_VOLUMES_ANNOTATION} must be JSON with id, uids and basis; use ${command}` };
@@ -126,7 +119,7 @@ function advance(observed: Observed, view: PairView | undefined, retired: readon
 
 /** Reports newly retired volumes. Those of a previous standby need no attention, because they are deleted without a release. */
 export function listRetirementEvents(
-  { previous, protectedVm }: Pick<Observed, "previous" | "protectedVm">,
+  { previous, protectedVm }: Observed<"previous" | "protectedVm">,
   retired: readonly RetiredVolume[] = [],
 ): readonly PlannedEvent[] {
   const before = previous?.retiredVolumes ?? [];

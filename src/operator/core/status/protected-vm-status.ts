@@ -23,8 +23,7 @@ import { evaluatePlacement } from "../move/misplacement.ts";
 import { listSideHardware, type PairView, peerOf, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
 import type { EventReason, Observed, PlannedEvent, Plan } from "../../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../../recovery/core/plan/plan-recovery.ts";
-import { encodeVmAddresses } from "./address-status.ts";
-import { encodeReplicas } from "./replica-status.ts";
+import { encodeReplicas, encodeVmAddresses } from "./replica-status.ts";
 import { recordRoleChange } from "./role-history.ts";
 import { findRoundTrip, exceedsRoundTripBound } from "../split-sites.ts";
 import { limitByRedundancy } from "./store-redundancy.ts";
@@ -159,7 +158,7 @@ function omitReadyIfStopped(observed: Observed, status: ProtectedVmStatus): Prot
 }
 
 /** Reports the API server's refusal, unless a stall puts data at risk. An operator of 0.2.0 reads those from the condition. */
-function addRefusal(findings: Findings, { refusal }: Observed): Findings {
+function addRefusal(findings: Findings, { refusal }: Observed<"refusal">): Findings {
   return refusal === undefined ||
     ["PairLost", "LastCopy", "RestoreIncomplete", "StartFailed"].includes(findings.stalled?.reason ?? "")
     ? findings
@@ -211,7 +210,7 @@ function addPeerFailure<Reason extends string>(
 function evaluateRoundTrip(
   verdict: GuestVerdicts["LinksHealthy"],
   report: PairReport | undefined,
-  { splitSitePair: sites, previous }: Observed,
+  { splitSitePair: sites, previous }: Observed<"previous" | "splitSitePair">,
 ): GuestVerdicts["LinksHealthy"] {
   const roundTripMs = findRoundTrip(report);
   if (verdict.status !== "True" || sites === undefined || roundTripMs === undefined) {
@@ -334,7 +333,7 @@ const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } 
 
 /** Events for changes of the status that people want to know about. */
 export function planStatusEvents(
-  { previous, protectedVm }: Pick<Observed, "previous" | "protectedVm">,
+  { previous, protectedVm }: Observed<"previous" | "protectedVm">,
   status: ProtectedVmStatus,
 ): readonly PlannedEvent[] {
   return [
@@ -443,7 +442,7 @@ function formatFailover(
 }
 
 /** The plan for a ProtectedVM that cannot be parsed or planned: a status, and no action. */
-export function planInvalid(observed: Pick<Observed, "protectedVm" | "previous" | "nowMs">, error: unknown): Plan {
+export function planInvalid(observed: Observed<"protectedVm" | "previous" | "nowMs">, error: unknown): Plan {
   const { protectedVm, previous, nowMs } = observed;
   // An earlier release has recorded these only in the conditions, which are replaced now.
   const recorded = {

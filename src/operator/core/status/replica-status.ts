@@ -1,4 +1,4 @@
-/** The content of each replica's volumes, for the status of a ProtectedVM. */
+/** What the status of a ProtectedVM shows of its replicas: the content of their volumes, and the primary's IP addresses. */
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import type { ReplicaContent } from "../../../api/replica-content.ts";
 import { isCold, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
@@ -6,6 +6,11 @@ import { findRunningSide, isSideDown } from "../../../cluster/core/guest/power-v
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { listReplicaChoices } from "../../../cluster/core/sides/replica-choice.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { asObjects, asText } from "../../../lib/json-merge.ts";
+import { findNetworkAddress } from "../../../monitoring/core/probing/probed-guest.ts";
+import { VM_ADDRESSES_MAX } from "../../../api/vm-addresses.ts";
 
 /** Uses the operator's own check of an override, so that the plugin refuses only what the operator would refuse. */
 export const listUnknownContentNodes = (context: GuestContext, view: PairView): readonly string[] =>
@@ -43,4 +48,21 @@ function readContent(view: PairView, side: PairSide): ReplicaContent | undefined
   }
   const { state, volumes } = content;
   return { state, ...omitUndefined({ ...content, hasAllCommits: undefined }), volumes };
+}
+
+type Inputs = Observed<"protectedVm" | "previous">;
+
+/** Without a primary the last values stay, because a VM that fails over retains an address that its new VMI may not know. */
+export function encodeVmAddresses(observed: Inputs, running: Vmi | undefined): Pick<ProtectedVmStatus, "addresses"> {
+  const { protectedVm, previous = {} } = observed;
+  if (running === undefined) {
+    return omitUndefined({ addresses: previous.addresses });
+  }
+  const addresses = asObjects(running.spec?.networks)
+    .flatMap((network) => {
+      const known = previous.addresses?.find((each) => each.network === asText(network.name));
+      return findNetworkAddress({ protectedVm, known }, network, { running, instances: [] }) ?? [];
+    })
+    .slice(0, VM_ADDRESSES_MAX);
+  return addresses.length === 0 ? {} : { addresses };
 }

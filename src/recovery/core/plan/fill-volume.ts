@@ -100,7 +100,7 @@ export function planVolumeFill(observed: Observed, options: FillSpec): VolumeFil
   return options.isPrecopy ? { actions: [], filledBytes: disk.bytes } : planMove(observed, options, objects);
 }
 
-const chooseFiller = ({ settings }: Observed, { filler, identity, disk }: FillSpec): ObjectName =>
+const chooseFiller = ({ settings }: Observed<"settings">, { filler, identity, disk }: FillSpec): ObjectName =>
   filler ?? fillerOf(identity, settings.namespace, disk);
 
 const readContainer = (pod: LauncherPod | undefined): ContainerStatus | undefined =>
@@ -160,7 +160,7 @@ function planMove(observed: Observed, options: FillSpec, { filler, target, sourc
 type Terminated = NonNullable<NonNullable<ContainerStatus["state"]>["terminated"]>;
 
 function planRetry(
-  { nowMs }: Observed,
+  { nowMs }: Observed<"nowMs">,
   { disk }: FillSpec,
   { filler, terminated }: FillObjects & { readonly terminated: Terminated },
 ): VolumeFillPlan {
@@ -191,7 +191,7 @@ export function planFillerRemoval(filler: ObjectName, hasPod: boolean, source: C
 type Storage = ProtectedVmSpec["storage"]["first"];
 
 function encodeSource(
-  observed: Observed,
+  observed: Observed<"protectedVm">,
   name: ObjectName,
   { identity, disk, origin, fallbackClass }: FillSpec,
 ): ClusterObject {
@@ -217,7 +217,7 @@ function encodeSource(
 type Target = FillSpec & { readonly volume: string; readonly target: ObjectName };
 
 /** A claim that must be retained omits the guest's label: labeled claims are deleted when no side uses them. */
-function encodeTarget({ protectedVm }: Observed, { spec }: Claim, options: Target): ClusterObject {
+function encodeTarget({ protectedVm }: Observed<"protectedVm">, { spec }: Claim, options: Target): ClusterObject {
   const { identity, origin, isOwned, target, volume, disk } = options;
   const { labels: guestLabels, annotations } = encodeGuestMetadata(identity);
   const labels = {

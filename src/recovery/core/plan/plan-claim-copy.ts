@@ -39,7 +39,7 @@ const fail = (message: string): CopyStep => ({ change: { phase: "Failed", messag
 
 /** Checks a new request. An existing claim is never written to. */
 export function findCopyBlocker(
-  observed: Observed,
+  observed: Observed<"copy" | "findClaim" | "findDataVolume" | "protectedVm">,
   { claim }: SnapshotRequest,
   point: number | undefined,
 ): string | undefined {
@@ -57,7 +57,7 @@ export function findCopyBlocker(
 }
 
 /** Each request has a filler of its own, because a pod takes an image that it finds for complete. */
-const nameFiller = (observed: Observed, { task }: SnapshotOperation): ObjectName => ({
+const nameFiller = (observed: Observed<"guest" | "settings">, { task }: SnapshotOperation): ObjectName => ({
   namespace: observed.settings.namespace,
   name: copyFillerPrefixOf(observed) + sha256(task).slice(0, 8),
 });
@@ -113,7 +113,7 @@ function awaitListing(
     : { change: { message }, actions: elapsedSince(failed.atMs, observed.nowMs) >= QUERY_RETRY_MS ? [query] : [] };
 }
 
-const findReportedTime = ({ previous }: Observed, point: number | undefined): string | undefined =>
+const findReportedTime = ({ previous }: Observed<"previous">, point: number | undefined): string | undefined =>
   (
     previous?.snapshots?.items?.find((item) => item.point === point) ??
     previous?.disasterRecovery?.points?.find(({ number }) => number === point)
@@ -177,7 +177,7 @@ function planDiskCopy(context: CopyContext, copy: ObservedCopy, stored: StoredGu
   return evaluateFill(context, fill, planPointPin(observed, copy, fill));
 }
 
-const readStorageClass = (observed: Observed, { claim }: SideVolume): string | undefined =>
+const readStorageClass = (observed: Observed<"findClaim">, { claim }: SideVolume): string | undefined =>
   observed.findClaim(claim)?.spec?.storageClassName;
 
 const planPointPin = ({ nowMs }: Observed, { pinned }: ObservedCopy, { uid, point }: FillSpec): readonly Action[] =>
@@ -203,7 +203,7 @@ function evaluateFill(context: CopyContext, fill: FillSpec, pin: readonly Action
 
 /** The volume moves only once its new claim exists. If a quota refused that claim afterwards, nothing would delete the volume. */
 function claimBeforeMove(
-  observed: Observed,
+  observed: Observed<"findClaim">,
   { identity, disk, filler }: FillSpec,
   actions: readonly Action[],
 ): readonly Action[] {

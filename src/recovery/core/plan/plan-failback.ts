@@ -66,7 +66,7 @@ export function planFailback({ observed, view }: Pick<FailbackContext, "observed
 
 const isTerminal = ({ phase }: Pick<State, "phase">): boolean => ["Returned", "CalledOff", "Overtaken"].includes(phase);
 
-function readIntent({ protectedVm: { metadata } }: Observed): Intent {
+function readIntent({ protectedVm: { metadata } }: Observed<"protectedVm">): Intent {
   const value = metadata.annotations?.[FAILBACK_ANNOTATION];
   if (value === "abandon") {
     return "abandon";
@@ -127,7 +127,7 @@ function findStartBlocker(context: FailbackContext, current: State): Transition 
 }
 
 function findResponse(
-  { recovery: observedRecovery }: Observed,
+  { recovery: observedRecovery }: Observed<"recovery">,
   { id }: State,
   { tag }: RecoveryStep,
 ): FailbackStepResult | undefined {

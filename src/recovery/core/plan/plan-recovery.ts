@@ -203,7 +203,7 @@ function supersede(request: RecoverFromSpec, uid: string, site: string): Action 
 }
 
 /** Removes the requester's name once the vault has it. Otherwise another person could not restore the object from a backup. */
-const planClearRequester = ({ protectedVm }: Observed): readonly Action[] =>
+const planClearRequester = ({ protectedVm }: Observed<"protectedVm">): readonly Action[] =>
   protectedVm.metadata.annotations?.[RECOVERY_REQUESTER_ANNOTATION] === undefined
     ? []
     : [{ tag: "clearRequest", annotation: RECOVERY_REQUESTER_ANNOTATION }];
@@ -228,7 +228,7 @@ const NO_NODE =
 type Chosen = Found & { readonly generation: number | undefined };
 
 function encodeChoice(
-  observed: Observed,
+  observed: Observed<"findClaim">,
   identity: GuestIdentity,
   request: RecoverFromSpec,
   { stored, point, generation }: Chosen,

@@ -174,7 +174,7 @@ const createTask = (
 });
 
 function findOtherOperation(
-  observed: Observed,
+  observed: Observed<"previous" | "protectedVm">,
   view: PairView | undefined,
   { action }: SnapshotRequest,
 ): string | undefined {

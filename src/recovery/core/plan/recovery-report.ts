@@ -55,7 +55,7 @@ export function reportRecovery(observed: Observed, view: PairView | undefined): 
   return findFailbackSpec(observed.pair) === undefined ? reportPoints(observed, context) : reportPause(context);
 }
 
-function reportPoints(observed: Observed, context: ReportContext): RecoveryReport {
+function reportPoints(observed: Observed<"drPolicy" | "pair" | "protectedVm">, context: ReportContext): RecoveryReport {
   const verdict =
     evaluateSuperseded(context) ??
     evaluatePolicy(observed, context) ??
@@ -138,7 +138,7 @@ function findFailbackMessage(view: PairView | undefined): string | undefined {
 
 /** Once the agents have a recovery spec they keep sending, whatever happens to the credentials. */
 function evaluatePolicy(
-  { drPolicy, pair, protectedVm }: Observed,
+  { drPolicy, pair, protectedVm }: Observed<"drPolicy" | "pair" | "protectedVm">,
   { policy }: ReportContext,
 ): RecoveryVerdict | undefined {
   if (drPolicy === undefined) {

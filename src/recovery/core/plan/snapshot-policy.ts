@@ -22,7 +22,7 @@ export function planRequestRemoval({ protectedVm }: Observed, operation: Snapsho
 
 /** Returns why the request cannot reach a vault. A snapshot waits for a policy that is about to take effect. */
 export function findVaultBlocker(
-  observed: Observed,
+  observed: Observed<"drPolicy" | "protectedVm">,
   view: PairView | undefined,
   action: SnapshotRequest["action"],
 ): string | undefined {
@@ -39,11 +39,11 @@ export function findVaultBlocker(
   return isSending ? undefined : "the VM sends no recovery points: take a snapshot first, or set spec.disasterRecovery";
 }
 
-const mayGetPolicy = ({ protectedVm: { metadata, spec } }: Observed): boolean =>
+const mayGetPolicy = ({ protectedVm: { metadata, spec } }: Observed<"protectedVm">): boolean =>
   spec.disasterRecovery !== undefined || metadata.annotations?.[SNAPSHOT_REQUEST_ANNOTATION] !== undefined;
 
 /** Agents keep sending while a user's DRPolicy is broken. The one for snapshots breaks only together with its vault. */
-function findPolicyProblem(observed: Observed, isSending: boolean): string | undefined {
+function findPolicyProblem(observed: Observed<"drPolicy" | "protectedVm">, isSending: boolean): string | undefined {
   const { protectedVm, drPolicy } = observed;
   const policy = choosePolicyName(protectedVm.spec);
   if (isSending && policy !== SNAPSHOT_POLICY) {
@@ -58,5 +58,5 @@ function findPolicyProblem(observed: Observed, isSending: boolean): string | und
   return findStall(observed);
 }
 
-const findStall = ({ drPolicy }: Observed): string | undefined =>
+const findStall = ({ drPolicy }: Observed<"drPolicy">): string | undefined =>
   drPolicy?.status?.conditions?.find(({ type, status }) => type === "Stalled" && status === "True")?.message;

@@ -3,7 +3,7 @@ import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { type RawObject, trimVmi } from "../../../cluster/informers/cache-transforms.ts";
-import { encodeVmAddresses } from "./address-status.ts";
+import { encodeVmAddresses } from "./replica-status.ts";
 
 const observe = (previous?: ProtectedVmStatus): Observed =>
   ({
