@@ -73,7 +73,7 @@ function planObserved(observed: Observed): Plan {
 }
 
 /** Begins with the GuestPair as it is. These notes outlast a pass in which their operation does not run. */
-function runPairOperations(
+export function runPairOperations(
   rows: readonly TableRow<PairPass>[],
   context: GuestContext,
   view: PairView,
