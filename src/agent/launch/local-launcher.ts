@@ -257,7 +257,8 @@ export class LocalLauncher implements GuestLauncher {
     const logPath = this.#pathOf(guest, "qemu.log");
     switch (start.tag) {
       case "connected":
-        return start.qmp.close();
+        start.qmp.close();
+        return;
       case "notRun": {
         const message = `cannot run ${binary} (${start.cause.message}): install QEMU or correct qemu.binary of VM ${guest}`;
         throw new LaunchFailure({ code: "BinaryMissing", binary }, message, { cause: start.cause });

@@ -267,7 +267,9 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
 
   test("names the context whose auth-provider fails", async () => {
     const path = write("config", config({ "auth-provider": { name: "oidc", config: { "id-token": "a.b.c" } } }));
-    await expect(openKubeconfigs([path]).read()).rejects.toThrow(/the auth-provider of context c failed/);
+    await expect(openKubeconfigs([path]).read()).rejects.toEqual(
+      failureWith("AccessUnusable", "auth-provider of context c"),
+    );
   });
 
   test("[kubeconfig-missing] an emptied or missing file does not hide the next one", async () => {

@@ -64,6 +64,8 @@ type PendingCall = { readonly atMs: number; readonly settle: (reply: QuorumReply
 const BACKOFF_FIRST_MS = 50;
 const BACKOFF_MAX_MS = 1_000;
 const STABLE_AFTER_MS = 2_000;
+/** Timers count whole milliseconds of a coarser clock, so a request can be hedged this much too early. */
+const TIMER_ERROR_MS = 2;
 
 export class QuorumLink {
   readonly #options: QuorumLinkOptions;
@@ -102,7 +104,7 @@ export class QuorumLink {
   /** True if a response is overdue, so that another endpoint should be tried first. */
   get isLate(): boolean {
     const [oldest] = this.#calls.values();
-    return oldest !== undefined && performance.now() - oldest.atMs >= this.#options.timing.hedgeMs;
+    return oldest !== undefined && performance.now() - oldest.atMs + TIMER_ERROR_MS >= this.#options.timing.hedgeMs;
   }
 
   /** The reason that the link is unhealthy, once known. */
