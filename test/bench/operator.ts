@@ -353,6 +353,8 @@ class Harness {
     const fake = await FakeCluster.start(cluster);
     const harness = new Harness(bench, { root, plane, cluster, fake, certificate, port: await findFreePort() });
     await harness.startOperator();
+    // Otherwise the first measurement would include the start.
+    await harness.waitUntil(async () => (await harness.#readMetrics()) !== undefined, 100);
     return harness;
   }
 

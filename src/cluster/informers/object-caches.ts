@@ -420,8 +420,9 @@ export class ObjectCaches {
     const protectedVm = owner === undefined ? undefined : this.protectedVms.get(owner);
     sitePairKeysOf(protectedVm).forEach(this.#options.onSitesChange);
     policyKeysOf(protectedVm).forEach(this.#options.onPolicyChange);
-    if (hasMoved(change)) {
-      groupKeysOf(protectedVm).forEach((group) => this.#enqueue(this.protectedVms.listBy("group", group)));
+    const groups = groupKeysOf(protectedVm);
+    if (groups.length > 0 && hasMoved(change)) {
+      groups.forEach((group) => this.#enqueue(this.protectedVms.listBy("group", group)));
     }
   };
 

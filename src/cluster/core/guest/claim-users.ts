@@ -60,10 +60,14 @@ function omitRequests(vm: NamespaceVm): NamespaceVm {
  */
 export function findCreationConflict(observed: Observed): string | undefined {
   const { protectedVm: own } = observed;
+  const disks = listNamedClaims(observed, { protectedVm: own, pair: undefined });
+  if (disks.length === 0) {
+    return undefined; // A namespace can have thousands of VMs.
+  }
   const rivals = listOtherVms(observed)
     .filter(({ protectedVm, pair }) => pair !== undefined || isEarlierObject(protectedVm.metadata, own.metadata))
     .map(omitRequests);
-  return listNamedClaims(observed, { protectedVm: own, pair: undefined }).flatMap((disk) => {
+  return disks.flatMap((disk) => {
     const user = findProtectedUser(observed, rivals, disk);
     return user === undefined
       ? []
