@@ -22,9 +22,9 @@ export type Hold =
   | "deletion"
   /** The VM is stopped, or being stopped. */
   | "stop"
-  /** The part of a stop in which a replica still runs the VM. After it, moves have only to report that nothing is left to move. */
+  /** The part of a stop in which a replica still runs the VM. Afterwards moves run, to report that a maintenance needs none. */
   | "shutdown"
-  /** An override is being applied, or its loser is being exchanged. */
+  /** A user is forcing a replica to be the owner, or the other replica, the loser, is being exchanged afterwards. */
   | "override"
   /** It is not certain where the VM runs, or which replica has its data. */
   | "doubt";

@@ -29,7 +29,7 @@ const CA_SETTLE_MS = 3_600_000;
 
 /**
  * True if a member may have read the predecessor of `ca`. etcd reads its CA only at startup, and refuses everyone once that expires,
- * which is after a third of the successor's lifetime. A member that started just after the renewal may still have got the earlier
+ * which is after a third of the lifetime of `ca`. A member that started just after the renewal may still have got the earlier
  * file, so those are replaced too, though only after a quarter.
  */
 export function mayHaveEarlierCa(

@@ -1,11 +1,13 @@
 /**
- * The operations on a ProtectedVM, in their order. cluster/core/operation.ts has what they read and return.
- * Each has a folder. Its main file begins with its states, and docs/development/architecture.md names that file.
+ * The operations on a ProtectedVM, in their order. cluster/core/operation.ts has what they read and return, and explains each hold.
+ * Most have a folder here. The main file of each begins with its states, and docs/development/architecture.md names that file.
+ * One pass of the planner runs FIRST, one row of EXCLUSIVE, LAST and AMENDMENTS.
  *
  * A new operation goes into EXCLUSIVE if the replicas must be left alone meanwhile, into AMENDMENTS if it has to respond in every
  * state of the VM, and otherwise into PROTECTION. If it needs the VM stopped, it returns `stopFor` above `planPower`. If it costs the
- * VM its standby, it makes a request for `planTurn`. If it lasts for many passes and takes over the disks, it also goes into
- * `findExclusiveOperation`, which keeps two such from beginning.
+ * VM its standby, it passes a request to `planTurn` and is held by NO_MOVES, like `planRenewal`. If it stores state, it returns
+ * `notes` above PAIR_UPDATE in every pass. If it lasts for many passes and takes over the disks, add it to `findExclusiveOperation`
+ * (cluster/core/guest/exclusive-operation.ts), and call that before it begins.
  */
 import type { VmPass, TableRow, PairPass, Hold, OperationPlanner } from "../../cluster/core/operation.ts";
 import { planRestore, noteIdentity } from "./restore/restore.ts";
@@ -86,7 +88,7 @@ export const PROTECTION: readonly TableRow<PairPass>[] = [
   { plan: planTurn, heldBy: NO_MOVES }, // Selects one request: maintenance, failing hardware, a move, a renewal or a return.
   { plan: planTrial, heldBy: NO_MOVES },
   { plan: planMoveSwitchover, heldBy: NO_MOVES },
-  { plan: planRoleChange, heldBy: ["stop", "override"] }, // Selects one of: a start, a deletion's, a user's or a planned switchover.
+  { plan: planRoleChange, heldBy: ["stop", "override"] }, // Precedence: a start, a deletion, a user, a drain, planned work.
   { plan: planNodeReplacement, heldBy: NO_MOVES },
   ...[planRetirement, noteOverride, noteFirstStart],
   ...PAIR_UPDATE,

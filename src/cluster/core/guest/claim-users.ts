@@ -56,7 +56,7 @@ function omitRequests(vm: NamespaceVm): NamespaceVm {
 
 /**
  * Explains why a new VM cannot have its claims. Of two new VMs, the earlier one gets them. A VirtualMachine without protection does
- * not count, because a template may be its successor.
+ * not count, because a template may be about to replace it.
  */
 export function findCreationConflict(observed: Observed): string | undefined {
   const { protectedVm: own } = observed;

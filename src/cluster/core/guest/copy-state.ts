@@ -53,7 +53,7 @@ function evaluateStoppedStandby(report: PairReport, { reports, owner, term }: Co
   return reports.find(({ node }) => node === owner)?.content?.isCleanStop === true ? "current" : "unknown";
 }
 
-/** Before the first start the origin's volumes are the VM, even if they are blank. */
+/** Evaluates whether a side has the VM's data. Before the first start, the side that is to boot it does, even on blank volumes. */
 export function evaluateSideCopy(view: PairView, side: PairSide): CopyState {
   if (view.isNew) {
     return side.isOrigin ? "current" : "outdated";

@@ -1,8 +1,8 @@
 /**
  * The MAC addresses of a replica on OVN networks (api/mac-translation.ts).
  *
- * The origin's pod requests the VM's address, so an adopted VirtualMachine keeps its own. Every other replica derives one from its
- * suffix, because the port of a lost replica stays until its pod is deleted.
+ * The replica on which the VM was first started requests the VM's address, so an adopted VirtualMachine keeps its own. Every other
+ * replica derives one from its suffix, because the port of a lost replica stays until its pod is deleted.
  */
 import { normalizeMacAddresses } from "../../../api/mac-addresses.ts";
 import { formatMacTranslations, type MacTranslation } from "../../../api/mac-translation.ts";

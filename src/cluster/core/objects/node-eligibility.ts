@@ -108,7 +108,7 @@ function findUnavailableSince(node: ClusterNode, agent: Pod | undefined, agents:
   return times.length === 0 ? undefined : Math.max(...times);
 }
 
-/** A successor is not ready while it waits for the previous agent, which still serves the node. */
+/** True for a new agent that waits for the previous one. It is not ready, but the previous agent still serves the node. */
 const isStarting = ({ status }: Pod): boolean =>
   status?.containerStatuses?.some(({ started, state }) => started === false && state?.running !== undefined) === true;
 

@@ -63,7 +63,7 @@ export function listNodesWithoutSurgeCapacity(
   return nodes.flatMap(({ metadata: { name }, status }) => {
     const nodePods = byNode.get(name) ?? [];
     const agent = nodePods.find(({ component }) => component === "agent");
-    // The pod that runs this check exits first, as does the successor of an earlier upgrade.
+    // The pod that runs this check exits first, as does a second agent that an earlier upgrade has left.
     const remaining = nodePods.filter((pod) => pod === agent || !["agent", "upgrade"].includes(pod.component ?? ""));
     const insufficient = RESOURCES.filter((resource) => {
       const needed = remaining.reduce((sum, pod) => sum + pod[resource], requested[resource]);

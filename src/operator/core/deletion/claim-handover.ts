@@ -6,7 +6,7 @@
  *             the GuestPair names its VMI --> resync --> switchover
  *   stopped:  the owner's volumes are checked --> the VirtualMachine names them --> the GuestPair is deleted
  *
- * The claims that the VirtualMachine had before are the user's, and stay.
+ * The replica whose claims it gets is called the heir. The claims that the VirtualMachine had before are the user's, and stay.
  */
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";

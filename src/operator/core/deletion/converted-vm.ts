@@ -77,7 +77,10 @@ export function isConverting(observed: Observed): boolean {
   );
 }
 
-/** The owner, unless only the origin has all that the VirtualMachine needs. The guest then has to move there first. */
+/**
+ * Selects the side whose volumes stay: the owner, unless only the side on which the VM was first started has all that the
+ * VirtualMachine needs. The guest then has to move there first.
+ */
 export function findSurvivingSide(observed: Observed, view: PairView): PairSide {
   const source = findSourceInUse(observed);
   const owner = findOwnerSide(view);

@@ -143,7 +143,7 @@ export function findMissingOriginal(
   return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
 }
 
-/** Explains why the origin may lack the last writes of a VM that now runs at another site. The vault may lack them too. */
+/** Explains why the user's own disks may lack the last writes of a VM that now runs at another site. So may the vault. */
 export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView): string | undefined {
   const last = primary ?? sides.find(({ node }) => node === notes.owner?.node);
   return last === undefined || last.isOrigin || (isInSync && sides.some(({ isOrigin }) => isOrigin))

@@ -5,10 +5,18 @@
  *   to other volumes:  see volume-move.ts
  *
  * Maintenance, failing hardware, an edited placement or class, and the preferred node request a move. Each costs the VM its
- * protection until a resync ends, so VMs take turns (planned-work.ts). A lost replica is replaced at once (side-replacement.ts).
+ * protection until a resync ends, so VMs take turns (planned-work.ts). A lost replica's replacement needs no turn
+ * (side-replacement.ts). The successor is the new replica that is to take the old one's place.
  *
- * A move's progress is not stored, only its turn. One that another operation holds back therefore just ends: its successor becomes
- * garbage, and it begins again if it is still requested. A deletion ends it for good, and takes the replicas in the GuestPair.
+ * A move's progress is not stored, only its turn. One that another operation holds back therefore just ends, and begins again if it
+ * is still requested. What remains of it depends on how far it got:
+ *
+ *   - A successor that the GuestPair does not name yet becomes garbage. The old replica stays, and gets a VMI again if it has none.
+ *   - A successor that the GuestPair names is a replica like any other, and its resync continues.
+ *   - A switchover completes if the primary has begun it, and is withdrawn otherwise.
+ *
+ * A deletion does not wait for a move: it holds all moves for good, even the replacement of a lost replica. It works with the
+ * replicas that the GuestPair names (deletion/protected-vm-deletion.ts).
  */
 import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
 import { findGenerationConflict, findOutdatedRecord } from "../../../cluster/core/guest/replica-conflict.ts";

@@ -35,7 +35,10 @@ import { hasPodNetwork } from "../../../api/network-blockers.ts";
 /** Time for a write to become visible to other pairs. */
 const SETTLE_MS = 2_000;
 const TURN_TIMEOUT_MS = 600_000;
-/** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
+/**
+ * Moves to other volumes and renewals wait while an agent of this release runs. Its engines may not size a new volume's image, and
+ * it lets a new standby's pod attract the VM's traffic.
+ */
 const EARLIER_RELEASE = "0.1.0";
 
 type WorkPlan = {
@@ -43,6 +46,7 @@ type WorkPlan = {
   /** The time at which this guest's turn began. */
   readonly turnAt?: string | undefined;
   readonly message?: string | undefined;
+  /** The maintenance window for which this guest has no work left. */
   readonly settledFor?: string | undefined;
 };
 

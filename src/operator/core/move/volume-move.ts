@@ -1,6 +1,6 @@
 /**
  * Moves a replica to new volumes on the same node: into the storage class that the spec names, or out of the shared namespace, in
- * which an earlier release created it.
+ * which an earlier release created it. The successor is the replica on the new volumes.
  *
  *   the successor starts beside it --> its instance ends (by a switchover, if it runs the VM) --> the primary runs alone -->
  *   the GuestPair names the successor --> resync --> the old volumes are deleted

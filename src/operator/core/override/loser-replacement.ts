@@ -1,9 +1,9 @@
 /**
- * The loser of an override is the replica that was not selected. It gets new volumes on the same node, so that the VM is protected
- * again while the old ones are retired.
+ * Exchange of an override's loser: the replica that the user did not make the owner. It gets new volumes on the same node, so that
+ * the VM is protected again while the old ones are retired.
  *
- * If the loser is the origin, its volumes are the user's, and have to hold the VM's data when the protection ends. A replica of the
- * operator then stands in for it, and gives way again when a user releases those volumes:
+ * The loser may be the origin, from whose volumes the VM was first started. Those are the user's, and have to hold the VM's data
+ * when the protection ends. A replica of the operator then stands in for it, and gives way again when a user releases them:
  *
  *   released --> the stand-in becomes the standby --> its VMI ends --> the primary runs alone --> the origin is resynced
  */

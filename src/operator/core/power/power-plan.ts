@@ -6,10 +6,13 @@
  * A restart, and a stop for another operation, wait for these in turn:
  *
  *   1. A node on which the VM is known to start again (cluster/core/sides/start-check.ts). If that is the other node, the VM switches
- *      over first. If there is none, a restart is refused.
+ *      over first. If there is none, a restart is refused, and another operation waits. A switchover or failover that is under way
+ *      has to end before this check.
  *   2. The guest OS, until its grace period is over, and then both engines.
  *   3. Each operation that needs the VM stopped: a resize, the rollback of an edit, a snapshot or a site shutdown (shutdown-hold.ts).
  *   4. A node that takes the start (cold-start-plan.ts), and the VMs that are earlier in the start order.
+ *
+ * None of this is planned during a restore from a backup, a wait for the agents' reports or a live protection.
  *
  * KubeVirt talks to the guest, so that its own view stays right and a shutdown uses the guest agent if there is one. The
  * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.

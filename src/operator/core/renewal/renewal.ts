@@ -4,7 +4,9 @@
  *   outdated --its turn--> trial --fits--> the standby is recreated --> switchover --> the former primary is recreated --> current
  *                            +--fails--> the standby is retained, until the trial is repeated
  *
- * The state follows from the two VMIs; only the trial has a note (successor-trial.ts). Any move takes precedence over a renewal.
+ * The trial checks that the standby's successor, a new VMI in its place, could run the VM (successor-trial.ts). The state follows
+ * from the two VMIs; only the trial and the turn have notes. Any move takes precedence over a renewal, except a return to the node
+ * that the VM prefers, or has left for its live protection (move/planned-work.ts).
  */
 import { type PairView, peerOf, isSideInMaintenance } from "../../../cluster/core/guest/pair-view.ts";
 import { type Observed, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";

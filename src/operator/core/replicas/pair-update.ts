@@ -60,7 +60,7 @@ export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "
   };
 }
 
-/** Notes which replica has the user's claims, if this pass or an earlier one has exchanged the origin. */
+/** Notes which replica has the user's claims once the origin, from whose volumes the VM was first started, has been exchanged. */
 export function noteOrigin(facts: PairFacts<"context" | "view" | "notes" | "move" | "replacement">): Outcome {
   const { context, view, notes, move, replacement } = facts;
   const origin = planOrigin(view, { replacement, moved: move.moved });

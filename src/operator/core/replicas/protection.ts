@@ -1,6 +1,9 @@
 /**
  * Protection: maintains both replicas of a VM that has a GuestPair. It has no states of its own. Each pass runs the table PROTECTION,
  * which ends with the update of the GuestPair (pair-update.ts) and with the VMIs and volumes that follow from it (instances.ts).
+ *
+ * Unusable source: while no replica can be created from the VM's spec, the VM is stalled. With a GuestPair it can still be stopped,
+ * paused and reset. If only an edit is unusable, the machine that runs stays protected.
  */
 import type { VmFacts, Outcome, VmPass } from "../../../cluster/core/operation.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";

@@ -123,7 +123,7 @@ export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
     const noted = Number(readPath(view.notes.resize, "expanded", id) ?? 0);
     const expanded = decideExpandedBytes(disk, noted, specified);
     const given = view.pair.spec.diskSizes?.find((each) => each.id === id)?.bytes ?? 0;
-    // A size that was reached outlives its override: a replica that missed it, or was recreated from the template, needs it.
+    // A size that was reached outlives its request: a replica that missed it, or was recreated from the template, needs it.
     const requested = Math.max(specified, expanded, given <= disk.bytes ? given : 0, findOutgrownBytes(disk));
     const plan = planLowering(disk, requested, planDisk(disk, requested));
     const bytes = plan.isReady === true ? requested : Math.min(given, requested);

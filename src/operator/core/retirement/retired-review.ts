@@ -21,7 +21,8 @@ import { continuesPeer, readContinuation } from "./volume-disposal.ts";
 
 /**
  * Undefined unless the other side is the primary, and is proven to have the VM's data.
- * Generations say nothing about the loser of an override or about damage, so neither that loser nor a replica in dispute gets one.
+ * Generations say nothing about an override or damage, so a replica gets no review if an override has selected the other one,
+ * or if it is in dispute.
  */
 export function planReview(view: PairView, leaving: PairSide): RetiredNote["review"] {
   const { primary } = view;
