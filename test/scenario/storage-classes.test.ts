@@ -1,8 +1,9 @@
 /** Disk growth on storage classes that cannot expand a claim. */
-import { describe, expect, test } from "@jest/globals";
+import { describe, expect, jest, test } from "@jest/globals";
 import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
+import { formatShortVolume } from "../../src/replication/core/short-volume.ts";
 import { defaultResizeFields, validateResizeFields } from "../../src/ui/core/resize-fields.ts";
 import { offerResize } from "../../src/ui/core/resize-request.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
@@ -122,6 +123,20 @@ describe("on volumes without a size of their own", () => {
     scenario.cluster.storage.sharedBytes = 20 * GIB;
     await scenario.play("wait 6");
     scenario.expectDisk(18 * GIB, "Applied");
+  });
+
+  test("a late report about a larger request does not refuse a size that fits", async () => {
+    const scenario = await GrowthScenario.start("local-path");
+    const { storage } = scenario.cluster;
+    storage.sharedBytes = 12 * GIB;
+    await scenario.grow("18Gi");
+    const growth = formatShortVolume("node-a", 12 * GIB, 18 * GIB);
+    const late = jest.spyOn(storage, "report").mockReturnValue({ bytes: 9 * GIB, growth });
+    await scenario.grow("11Gi");
+    scenario.expectDisk(9 * GIB, "Growing", /system grows to 11 GiB/);
+    late.mockRestore();
+    await scenario.play("wait 6");
+    scenario.expectDisk(11 * GIB, "Applied");
   });
 
   test("the other replica's claim is expanded if its class has sizes, and the disk waits for that", async () => {

@@ -231,13 +231,14 @@ function planDisk(disk: Disk, requested: number): DiskPlan {
     return { waitsFor: explainUnable(unable.side) };
   }
   const waitsFor = reports.at(-1)?.growth ?? "waiting for both replicas, which have to be in sync";
-  return findFullFileSystem(disk) ?? planExpansion(disk, requested) ?? { isReady: true, waitsFor };
+  return findFullFileSystem(disk, requested) ?? planExpansion(disk, requested) ?? { isReady: true, waitsFor };
 }
 
 /** Reports a full file system, where no larger claim helps. The engines retain the size, and grow the disk once there is space. */
-function findFullFileSystem({ claims, sizedClaims, shortage }: Disk): DiskPlan | undefined {
+function findFullFileSystem({ claims, sizedClaims, shortage }: Disk, requested: number): DiskPlan | undefined {
   const isUnsizedShort = claims.some((claim) => claim.side.node === shortage?.node && !sizedClaims.includes(claim));
-  return shortage !== undefined && isUnsizedShort
+  // The report may still be about an earlier request.
+  return isUnsizedShort && shortage?.cause.endsWith(` ${formatSize(requested)}`) === true
     ? { isReady: true, problem: `${shortage.cause}: free space on that node's file system, or request less` }
     : undefined;
 }
