@@ -42,7 +42,7 @@ list_members() {
     for-lint) echo modules shellcheck actionlint clang-format-19 gcc libc6-dev ;;
     for-system) echo host-tools etcd-server lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm systemd ;;
     for-hosts) echo host-tools busybox_guest ;;
-    for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
+    for-api) echo modules git openssl iproute2 etcd-server etcd-client control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;
     for-helm4) echo for-api helm4 ;;
     for-lab) echo for-hosts for-api iptables npm curl syslinux mtools pages kubernetes launcher ;;
@@ -110,6 +110,7 @@ requirements=(
   "xorriso xorriso"
   "go golang-go"
   "etcd etcd-server"
+  "etcdctl etcd-client"
   "psql postgresql-client"
   "/usr/lib/postgresql/*/bin/pgbench|/usr/libexec/postgresql*/pgbench postgresql-contrib"
   "redis-server redis-server"

@@ -205,6 +205,28 @@ describePages("the console's pages", (browser) => {
     expect(names.filter((name) => ["node-c", "pv-web-disk"].includes(name))).toEqual([]);
   });
 
+  test("a server that is declared lost gets the plan of a recovery, and its successor gets its labels", async () => {
+    const { api } = browser();
+    loseServer(api);
+    const { page } = await browser().openPage("nodes");
+    const dialog = page.getByRole("dialog");
+    await page.getByRole("button", { name: "Replace a server" }).click();
+    await page.getByLabel("Old server").fill("node-c");
+    await page.getByLabel("Reason").fill("fire");
+    await dialog.getByRole("button", { name: "Check" }).click();
+    await see(page, /shop\/web runs on node-b/);
+    await page.getByLabel("Type node-c to confirm").fill("node-c");
+    await dialog.getByRole("button", { name: "Replace", exact: true }).click();
+    await awaitNoDialog(page);
+    api.put({ apiVersion: "v1", kind: "Node", metadata: { name: "node-c", uid: "new" } });
+    await page.getByRole("button", { name: "Replace a server" }).click();
+    await page.getByLabel("only restore the labels").check();
+    await dialog.getByRole("button", { name: "Check" }).click();
+    await dialog.getByRole("button", { name: "Restore" }).click();
+    await see(page, /labels are restored on node-c/);
+    expect(api.objects.find(({ metadata }) => metadata.uid === "new")?.metadata.labels).toEqual({ rack: "2" });
+  });
+
   test("a dialog does not perform the opposite action after a concurrent change", async () => {
     const { api } = browser();
     const { page } = await browser().openPage("nodes");

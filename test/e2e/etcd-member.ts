@@ -1,4 +1,4 @@
-/** Replacement of a member of the chart's etcd. The lab's etcd image has no etcdctl. */
+/** Replacement of a member of the chart's etcd. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

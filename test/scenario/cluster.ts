@@ -11,6 +11,7 @@ import { reduceForDeletion } from "../../src/api/invalid-objects.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../../src/api/protected-vm.ts";
 import {
   lastRequestAnnotations,
+  LAST_OVERRIDE_ANNOTATION,
   POWER_ERROR_ANNOTATION,
   REPLICATION_LINKS_ANNOTATION,
 } from "../../src/api/requests.ts";
@@ -687,7 +688,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
         Object.entries({ ...action.resultAnnotations })
           .filter(
             ([name]) =>
-              action.annotation === POWER_ERROR_ANNOTATION || name === lastRequestAnnotations[action.annotation],
+              action.annotation === POWER_ERROR_ANNOTATION ||
+              [LAST_OVERRIDE_ANNOTATION, lastRequestAnnotations[action.annotation]].includes(name),
           )
           .forEach(([name, value]) => this.annotate(protectedVm.metadata.name, name, value));
         return;

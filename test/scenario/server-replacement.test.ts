@@ -4,9 +4,9 @@ import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts
 import { readObject, readObjects } from "../../src/lib/json-merge.ts";
 import { known } from "../../src/lib/known.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
-import { offerReplacement, type ReplacementOffer } from "../../src/ui/core/server-plan.ts";
-import { decideReplacementStep, type ReplacementStep } from "../../src/ui/core/server-replacement.ts";
-import type { ServerAction } from "../../src/ui/core/server-volumes.ts";
+import { offerReplacement } from "../../src/ui/core/server-plan.ts";
+import type { ReplacementOffer, ReplacementStep, ServerAction } from "../../src/ui/core/server-step.ts";
+import { decideReplacementStep } from "../../src/ui/core/server-replacement.ts";
 import { findVmState } from "../../src/ui/core/vm-state.ts";
 import { buildPod } from "../fixtures/ui/doctor-facts.ts";
 import { OperatorScenario } from "./scenario.ts";

@@ -5,7 +5,7 @@ import type { GuestPairView, ProtectedVmView } from "../../src/cluster/core/obje
 import { readObjects, readText } from "../../src/lib/json-merge.ts";
 import { known } from "../../src/lib/known.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
-import type { ServerAction } from "../../src/ui/core/server-volumes.ts";
+import type { ServerAction } from "../../src/ui/core/server-step.ts";
 import type { SimulatedCluster, Stored } from "./cluster.ts";
 
 const KINDS = {
@@ -15,6 +15,8 @@ const KINDS = {
   claim: "PersistentVolumeClaim",
   dataVolume: "DataVolume",
   volume: "PersistentVolume",
+  statefulSet: "StatefulSet",
+  pod: "Pod",
 };
 
 export class SimulatedServers {
@@ -77,7 +79,10 @@ export class SimulatedServers {
 
   readFacts(name: string): ServerFacts {
     const cluster = this.#cluster;
-    const revoked = cluster.get("ConfigMap", { namespace: this.#namespace, name: "twinrun-revoked" });
+    const readData = (map: string): ServerFacts["revocations"] => {
+      const found = cluster.get("ConfigMap", { namespace: this.#namespace, name: map });
+      return found && ((found as { data?: ServerFacts["revocations"] }).data ?? {});
+    };
     return {
       name,
       to: undefined,
@@ -94,7 +99,8 @@ export class SimulatedServers {
       volumes: cluster.listKind("PersistentVolume"),
       agents: cluster.listKind("Pod").filter(({ metadata }) => metadata.namespace === this.#namespace),
       pods: known(this.listQuorumPods()),
-      revocations: revoked && ((revoked as { data?: ServerFacts["revocations"] }).data ?? {}),
+      revocations: readData("twinrun-revoked"),
+      nodeSettings: readData("twinrun-node-settings"),
       systemNamespace: this.#namespace,
       nowMs: cluster.nowMs,
     };
@@ -108,6 +114,9 @@ export class SimulatedServers {
     if (action.tag === "create") {
       cluster.put(cluster.get(action.object.kind, action.object.metadata) ?? action.object);
       return;
+    }
+    if (action.tag === "etcdctl" || action.tag === "forceSole") {
+      throw new Error(`the simulation has no pod for ${action.tag}`);
     }
     const { kind, namespace = "", name } = action.target;
     if (action.tag === "patch") {

@@ -112,6 +112,29 @@ const json = z.record(z.string(), z.unknown(), "an object");
 
 const nodeName = z.string(NODE_RULE).regex(/^[a-z0-9][-a-z0-9.]{0,252}$/, NODE_RULE);
 
+/** What a user has confirmed for the VMs of a lost server; see core/server-recovery.ts. */
+const recoveryConsent = z.strictObject({
+  why: z.string().min(1).max(1_024),
+  /** The server of the pair store that may continue alone. */
+  soleNode: nodeName.optional(),
+  /** `copy` is the replica on `node` as the plan has shown it, if it has offered an override. */
+  vms: z
+    .array(
+      z.strictObject({
+        uid,
+        node: nodeName,
+        starts: z.boolean(),
+        copy: z.strictObject({ id: z.string(), time: z.string().optional() }).optional(),
+      }),
+    )
+    .max(10_000),
+  /** False if the plan has shown no deletion, because a VM still needs the server. */
+  removesServer: z.boolean(),
+  /** The requests that have been sent so far. */
+  requested: z.array(z.string()).max(30_000),
+});
+export type RecoveryConsent = z.output<typeof recoveryConsent>;
+
 /** What a user has confirmed for the replacement of a server, and when. `nodeUid` is empty if its Node is gone. */
 const replacementBasis = z.strictObject({
   nodeUid: z.string().max(253),
@@ -119,6 +142,11 @@ const replacementBasis = z.strictObject({
   retiredUids: z.array(uid).max(10_000),
   /** The VMs in dispute and the exchanged claims that the plan has marked. */
   doubtUids: z.array(uid).max(10_000).optional(),
+  recovery: recoveryConsent.optional(),
+  /** The claim of the etcd member that may be replaced. */
+  memberClaimUid: uid.optional(),
+  /** Set instead of all that if the new server, with `nodeUid`, gets these labels and annotations. */
+  restored: z.array(z.string()).max(10_000).optional(),
   at: z.iso.datetime(),
 });
 export type ReplacementBasis = z.output<typeof replacementBasis>;
@@ -128,6 +156,8 @@ export type ReplacementProgress = {
   readonly tag: "waiting" | "done" | "refused";
   readonly message: string;
   readonly done: readonly string[];
+  /** To be passed to the next step. */
+  readonly basis: ReplacementBasis;
 };
 
 /** The server accepts only the calls that the frontend needs. `isDry` requests a server-side dry run. */
@@ -204,6 +234,9 @@ const callRequest = z.discriminatedUnion("verb", [
     systemNamespace: name,
     name: nodeName,
     to: nodeName.optional(),
+    /** Given for a lost server, whose VMs are then recovered first. */
+    reason: recoveryConsent.shape.why.optional(),
+    restoresLabels: z.boolean().optional(),
     basis: replacementBasis.optional(),
     /** The user to name in the node's maintenance. */
     by: z.string().max(1_024).optional(),

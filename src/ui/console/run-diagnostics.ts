@@ -49,13 +49,11 @@ export async function runDiagnostics(
       return secret === undefined ? {} : { manifest: `${encodeOutput(secret, "yaml")}\n` };
     }
     case "replace-server": {
-      const [replacement, names] = [
-        { ...context, fieldManager },
-        { name: request.name, to: request.to },
-      ];
-      return request.basis === undefined
-        ? readReplacementOffer(replacement, names)
-        : runReplacementStep(replacement, names, request.basis, request.by ?? "");
+      const replacement = { ...context, fieldManager };
+      const { name, to, reason, restoresLabels, basis, by = "" } = request;
+      return basis === undefined
+        ? readReplacementOffer(replacement, { name, to, reason, restoresLabels })
+        : runReplacementStep(replacement, { name, to }, basis, by);
     }
     case "acknowledge": {
       const args = ["ack", request.incident, `--for=${request.seconds}s`, "--by=twinrun-console"];

@@ -1,6 +1,7 @@
 /** The state of a server that is to be replaced, and the conditions under which it may go; see server-replacement.ts. */
 import { formatDisputeCommands, formatForceOwnerCommand, formatResizeCommand } from "../../api/remedies.ts";
 import { formatReleaseCommand, type RetiredVolume } from "../../api/retired-volumes.ts";
+import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import type { DeletionRefusal } from "../../cluster/core/objects/deletion-rule.ts";
 import { listNodesOf } from "../../cluster/core/objects/neighbours.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
@@ -9,6 +10,8 @@ import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
 import { findMigration, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { Json } from "../../lib/json-merge.ts";
+import type { Known } from "../../lib/known.ts";
+import type { PairStoreReport } from "../../replication/core/pair-store-report.ts";
 import { isInDispute } from "./content-text.ts";
 import type { QuorumFacts } from "./power-off.ts";
 import {
@@ -29,6 +32,21 @@ import {
 } from "./server-volumes.ts";
 import { findVmState } from "./vm-state.ts";
 
+export type MemberFacts = {
+  /** `name` is empty until a member has started. The ID is hexadecimal, and too large for a number. */
+  readonly registered: readonly { readonly id: string; readonly name: string; readonly peerUrl: string }[];
+  readonly statefulSet: ClusterObject & { readonly status?: Json | undefined };
+  readonly service: ClusterObject;
+};
+
+export type LossFacts = {
+  readonly reason: string;
+  /** Set while no operator keeps the status of the VMs current. */
+  readonly outage?: string | undefined;
+  /** From the other server of a pair store. */
+  readonly store?: Known<PairStoreReport> | undefined;
+};
+
 export type ServerFacts = EvidenceFacts &
   QuorumFacts & {
     /** The name of the new server, if it differs. */
@@ -36,6 +54,12 @@ export type ServerFacts = EvidenceFacts &
     /** Undefined without the ConfigMap. */
     readonly revocations: Readonly<Record<string, string>> | undefined;
     readonly systemNamespace: string;
+    /** The data of the ConfigMap in api/node-settings.ts; undefined without it. */
+    readonly nodeSettings?: Readonly<Record<string, string>> | undefined;
+    /** Read only if the server has the volume of a member of the quorum's etcd. */
+    readonly member?: Known<MemberFacts> | undefined;
+    /** Read only if the user has declared the server lost. */
+    readonly loss?: LossFacts | undefined;
   };
 
 export type OldServer = {
@@ -129,20 +153,22 @@ export const listUncheckedVms = (facts: ServerFacts, { vms, removable }: OldServ
     return needsCheck && removable.some((each) => each.vm === vm);
   });
 
-/** Once the Node and the claims are deleted, no VM has anything left to lose there. */
 export function findReplacementBlocker(facts: ServerFacts, server: OldServer): string | undefined {
-  const vms = server.node === undefined && server.removable.length === 0 ? [] : server.vms;
   return (
     findNameBlocker(facts) ??
-    vms
-      .map((vm) => findCopyBlocker(facts, server, vm) ?? findDiskBlocker(facts, server, vm))
-      .find((each) => each !== undefined) ??
+    server.vms.map((vm) => findVmBlocker(facts, server, vm)).find((each) => each !== undefined) ??
     findDisputeBlocker(facts, server) ??
     findRetiredBlocker(facts, server)
   );
 }
 
-function findNameBlocker({ name, to = "", vms }: ServerFacts): string | undefined {
+/** Once the Node and the claims are deleted, no VM has anything left to lose there. */
+export const findVmBlocker = (facts: ServerFacts, server: OldServer, vm: ProtectedVmView): string | undefined =>
+  server.node === undefined && server.removable.length === 0
+    ? undefined
+    : (findSurvivorBlocker(facts, server, vm) ?? findDiskBlocker(facts, server, vm));
+
+export function findNameBlocker({ name, to = "", vms }: ServerFacts): string | undefined {
   const onBoth = vms.find(({ spec }) => [name, to].every((each) => spec?.placement?.nodes?.includes(each) === true));
   return onBoth && `--to must not be ${to}, which has the other replica of ${formatObjectName(onBoth)}`;
 }
@@ -150,7 +176,7 @@ function findNameBlocker({ name, to = "", vms }: ServerFacts): string | undefine
 const formatVmArguments = ({ metadata }: ProtectedVmView): string => `${metadata.name} -n ${metadata.namespace ?? ""}`;
 
 /** A standby that was in sync when the server fell silent counts only once it has taken over. */
-function findCopyBlocker(facts: ServerFacts, server: OldServer, vm: ProtectedVmView): string | undefined {
+export function findSurvivorBlocker(facts: ServerFacts, server: OldServer, vm: ProtectedVmView): string | undefined {
   const { name } = facts;
   const pair = findPairOf(facts, vm);
   const awaitsFailover = pair !== undefined && summarizePair(pair).primary === name && !server.isUp;

@@ -3,6 +3,8 @@
  *
  *   up --maintenance, power-off--> down --check, revoke, delete the claims, then the Node--> gone --delete the volumes--> done
  *
+ * For a server that the user declares lost, server-recovery.ts comes first. server-member.ts precedes the deletions.
+ *
  * Nothing is deleted while the server is up, or while a VM lacks a current copy on a working node. A server that still ran would
  * also get a new certificate at once.
  */
@@ -15,7 +17,6 @@ import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ReplacementBasis } from "../api/console-protocol.ts";
 import { decideMaintenanceStart, encodeMaintenanceStart } from "./node-maintenance.ts";
 import { evaluatePowerOff } from "./power-off.ts";
-import type { WaitStep } from "./requests.ts";
 import {
   findReplacementBlocker,
   listDoubts,
@@ -28,15 +29,11 @@ import {
   viewOldServer,
 } from "./server-checks.ts";
 import { buildCheckRequest, decideVolumeDeletion, findOtherNode, isCheckRequested } from "./server-evidence.ts";
-import {
-  formatObjectName,
-  isDeletedWithNode,
-  planClaimRemoval,
-  planVolumeRemoval,
-  type ServerAction,
-} from "./server-volumes.ts";
-
-export type ReplacementStep = WaitStep & { readonly actions: readonly ServerAction[] };
+import { formatObjectName, isDeletedWithNode, planClaimRemoval, planVolumeRemoval } from "./server-volumes.ts";
+import type { ServerAction, ReplacementStep } from "./server-step.ts";
+import { decideLabelRestoration, planSettingsStorage, formatRestoreHint } from "./server-labels.ts";
+import { decideRecoveryStep } from "./server-recovery.ts";
+import { decideMemberStep } from "./server-member.ts";
 
 const waiting = (message: string, actions: readonly ServerAction[] = []): ReplacementStep => ({
   tag: "waiting",
@@ -51,10 +48,16 @@ const refuseUnconfirmed = (event: string): ReplacementStep => ({
 });
 
 export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasis, by: string): ReplacementStep {
-  const server = viewOldServer(facts, basis.nodeUid);
-  if (server.hasSuccessor) {
-    return decideCleanup(facts, server);
+  if (basis.restored !== undefined) {
+    return decideLabelRestoration(facts, basis);
   }
+  const server = viewOldServer(facts, basis.nodeUid);
+  return server.hasSuccessor
+    ? decideCleanup(facts, server)
+    : (decideRecoveryStep(facts, server, basis, by) ?? decideWithdrawal(facts, server, basis, by));
+}
+
+function decideWithdrawal(facts: ServerFacts, server: OldServer, basis: ReplacementBasis, by: string): ReplacementStep {
   const unconfirmed = listUnreleased(server).find(({ uid }) => !basis.retiredUids.includes(uid));
   if (unconfirmed !== undefined) {
     return refuseUnconfirmed(`${unconfirmed.claim} on ${facts.name} was retired`);
@@ -70,7 +73,7 @@ export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasi
   if (server.isUp) {
     return decideEvacuation(facts, server, by);
   }
-  return decideChecks(facts, server) ?? decideRemoval(facts, server, basis);
+  return decideChecks(facts, server) ?? decideMemberStep(facts, server, basis) ?? decideRemoval(facts, server, basis);
 }
 
 /** The checks follow the power-off: they are recent then, and an owner that is up would give up the standby that is checked. */
@@ -155,7 +158,7 @@ function planRemoval(
     ...planRevocation(facts, node === undefined ? Date.parse(basis.at) : facts.nowMs),
     ...facts.vms.flatMap((vm) => planPlacement(facts, vm)),
     ...claims,
-    ...(node === undefined ? [] : [{ ...removal, done: `deleted Node ${name}` }]),
+    ...(node === undefined ? [] : [...planSettingsStorage(facts, node), { ...removal, done: `deleted Node ${name}` }]),
   ];
 }
 
@@ -189,7 +192,8 @@ function planPlacement(facts: ServerFacts, vm: ProtectedVmView): readonly Server
     : [{ tag: "patch", target: { kind: "protectedVm", namespace, name }, patch, done }];
 }
 
-function decideCleanup({ name, to = name }: ServerFacts, server: OldServer): ReplacementStep {
+function decideCleanup(facts: ServerFacts, server: OldServer): ReplacementStep {
+  const { name, to = name } = facts;
   const { pending, foreign, hasSuccessor } = server;
   const held = pending.find(({ claim }) => claim !== undefined)?.claim;
   if (pending.length > 0) {
@@ -202,5 +206,5 @@ function decideCleanup({ name, to = name }: ServerFacts, server: OldServer): Rep
   const next = hasSuccessor ? "" : `; its VMs are protected again once ${to} is in the cluster, or another node fits`;
   const claims = foreign.flatMap(({ claim }) => (claim === undefined ? [] : formatObjectName(claim)));
   const rest = claims.length === 0 ? "" : `; its claims that were not deleted: ${claims.join(", ")}`;
-  return { tag: "done", message: `the old ${name} is removed${next}${rest}`, actions: [] };
+  return { tag: "done", message: `the old ${name} is removed${next}${rest}${formatRestoreHint(facts)}`, actions: [] };
 }

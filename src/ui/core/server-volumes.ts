@@ -13,6 +13,7 @@ import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/
 import { SELECTED_NODE_ANNOTATION } from "../../cluster/core/pair/volume-affinity.ts";
 import { type Json, readObjects, readText, asStrings } from "../../lib/json-merge.ts";
 import { readVolumeRemoval, REMOVAL_ANNOTATION, type VolumeRemoval } from "../api/volume-removal.ts";
+import type { ServerAction } from "./server-step.ts";
 
 export type VolumeFacts = {
   readonly vms: readonly ProtectedVmView[];
@@ -21,19 +22,6 @@ export type VolumeFacts = {
   readonly claims: readonly ClusterObject[];
   readonly volumes: readonly (ClusterObject & { readonly status?: Json | undefined })[];
 };
-
-type ActionTarget = {
-  readonly kind: "node" | "protectedVm" | "configMap" | "claim" | "dataVolume" | "volume";
-  readonly namespace?: string | undefined;
-  readonly name: string;
-};
-
-/** `done` reports the action to the user. */
-export type ServerAction = { readonly done?: string } & (
-  | { readonly tag: "create"; readonly object: ClusterObject & { readonly data?: Json } }
-  | { readonly tag: "patch"; readonly target: ActionTarget; readonly patch: Json }
-  | { readonly tag: "remove"; readonly target: ActionTarget; readonly uid: string | undefined }
-);
 
 export type ServerVolume = {
   readonly volume: ClusterObject;

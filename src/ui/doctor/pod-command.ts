@@ -15,7 +15,7 @@ export const listComponentPods = (context: PodContext, component: string): Promi
 /** Resolves with the command's output. */
 export async function execInPod(
   { cluster, systemNamespace: namespace, call }: PodContext,
-  { metadata }: PodView,
+  { metadata }: Pick<PodView, "metadata">,
   container: string,
   command: readonly string[],
 ): Promise<string> {

@@ -1,14 +1,13 @@
 /**
  * The pages "A server has failed" and "Replace or remove a server", followed command by command. The VM is an adopted
- * VirtualMachine whose own replica is on node-b, so that KubeVirt has to create its volume again.
+ * VirtualMachine whose own replica is on node-b, so that KubeVirt has to create its volume again. Another VM is stopped when
+ * the server is lost.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { rmSync } from "node:fs";
-import { present } from "../../../src/lib/assert.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { REMOVAL_ANNOTATION } from "../../../src/ui/api/volume-removal.ts";
-import { replaceEtcdMember } from "../etcd-member.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
@@ -17,6 +16,7 @@ import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
 const guest = { name: "web", kind: "busybox", address: "10.77.0.71" } as const;
+const stopped = { name: "ledger", kind: "busybox", address: "10.77.0.72", graceSeconds: 120 } as const;
 const PAGE = "replace-server.md";
 const lostNode = (step: number): readonly string[] => readStep("../troubleshooting/server-failed.md", step);
 const replacement = (step: number): readonly string[] => readStep(PAGE, step, "Replace a server");
@@ -24,15 +24,17 @@ const replacement = (step: number): readonly string[] => readStep(PAGE, step, "R
 describeOnCluster(import.meta.filename)("following the manual,", () => {
   let platform: Platform;
   let witness: ClusterWitness;
-  let lostMember: number;
 
   // The cluster is not shared, because revocations and deleted nodes cannot be reset.
   beforeAll(async () => {
     platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
-    await platform.apply(mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted" } }) as KubeObject);
     const placement = { nodes: ["node-b", "node-a"] };
-    await platform.apply(buildProtection({ name: guest.name, placement, detectionTimeoutMs: 10_000 }));
-    await platform.waitUntilReady(guest.name, faultMsMax);
+    for (const each of [guest, stopped]) {
+      await platform.apply(mergeJson(buildMachine(each), { spec: { runStrategy: "Halted" } }) as KubeObject);
+      await platform.apply(buildProtection({ name: each.name, placement, detectionTimeoutMs: 10_000 }));
+      await platform.waitUntilReady(each.name, faultMsMax);
+    }
+    await kubectl(platform, "label", "node", "node-a", "node-b", "rack=2");
   }, setUpMsMax);
 
   afterAll(() => platform.stop(), faultMsMax);
@@ -45,23 +47,25 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
     }
   }
 
-  /** Returns the number of the etcd member that the command has left on the node. */
-  async function removeServer(node: string, flags = ""): Promise<number> {
-    const blocks = replacement(1).map((block) => `${block.trimEnd()} ${flags}\n`);
-    const output = await runBlocks(platform, [`exec 2>&1\n`, ...blocks], { "node-b": node });
-    return Number(present(/data-twinrun-etcd-(\d)/.exec(output) ?? undefined, `${node} had an etcd member`)[1]);
-  }
+  /** Returns all that the command has printed. */
+  const removeServer = (blocks: readonly string[], flags = ""): Promise<string> =>
+    runBlocks(platform, ["exec 2>&1\n", ...blocks.map((block) => `${block.trimEnd()} ${flags}\n`)]);
 
-  async function addServer(node: string, member: number): Promise<void> {
+  async function addServer(node: string): Promise<void> {
     await platform.lab.powerOn(node);
     await waitUntil(`${node} has joined`, async () => (await kubectl(platform, "get", "nodes")).includes(node));
-    await runBlocks(platform, [...replacement(2), ...replacement(3)], { "node-b": node });
-    await replaceEtcdMember(platform, member);
+    await runBlocks(platform, replacement(2), { "node-b": node });
+    expect(await kubectl(platform, "get", "nodes", "--selector=rack=2")).toContain(node);
+    await waitUntil(
+      "all etcd members run",
+      async () => (await runBlocks(platform, replacement(3))).match(/ 1\/1 +Running /g)?.length === 3,
+    );
   }
 
   test(
-    "a VM whose newest data was on a lost node runs again from its other replica, and is protected on a third node",
+    "one command brings back an unprotected VM of a lost node, and retains a stopped one; a third node protects both",
     async () => {
+      await twinrun(platform, "stop", stopped.name, "--yes", "--namespace", tenantNamespace);
       await twinrun(platform, "switchover", guest.name, "--to", "node-a", "--namespace", tenantNamespace);
       await platform.waitUntilReady(guest.name);
       const client = await ClusterWitness.watch(platform, guest);
@@ -77,12 +81,13 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
         / Down .*node-b=Consistent/.test(await twinrun(platform, "status", "--all-namespaces", "--output", "wide")),
       );
 
-      expect(await runBlocks(platform, lostNode(4))).toContain("node-b=Consistent");
-      expect(await runBlocks(platform, lostNode(5))).toContain("node-b owns the VM now");
-      await waitUntil("the VM runs", async () =>
-        (await twinrun(platform, "status", "--all-namespaces")).includes("Unprotected"),
-      );
-      lostMember = await removeServer("node-a", "--to node-c");
+      const output = await removeServer(lostNode(2), "--to node-c");
+      expect(output).toMatch(/\/web is down[.] Its copy on node-b .* Consistent as of .* An OVERRIDE/);
+      expect(output).toContain("/ledger is stopped, and stays so.");
+      expect(output.match(/^requested .*/gm)).toEqual([`requested that node-b owns ${tenantNamespace}/web`]);
+      expect(output).toMatch(/^added an empty etcd member/m);
+      await twinrun(platform, "start", stopped.name, "--namespace", tenantNamespace);
+      await platform.waitUntilReady(stopped.name, faultMsMax);
       const { status } = await platform.waitUntilReady(guest.name);
       expect([status?.primary?.node, status?.standby?.node]).toEqual(["node-b", "node-c"]);
       expect(await kubectl(platform, "get", "persistentvolumes", "--output=yaml")).not.toContain(REMOVAL_ANNOTATION);
@@ -98,7 +103,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
     "a new server takes the lost node's name and its etcd member",
     async () => {
       witness = await ClusterWitness.watch(platform, guest, { firstConnection: 4 });
-      await addServer("node-a", lostMember);
+      await addServer("node-a");
       await platform.waitForPods(log);
       await witness.waitForReplies();
     },
@@ -114,8 +119,8 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
         );
         await destroyServer("node-b");
       };
-      const [member] = await Promise.all([removeServer("node-b"), powerOffWhenEvacuated()]);
-      await addServer("node-b", member);
+      await Promise.all([removeServer(replacement(1)), powerOffWhenEvacuated()]);
+      await addServer("node-b");
       await runBlocks(platform, replacement(4));
       await twinrun(platform, "verify", guest.name, "--namespace", tenantNamespace);
       await twinrun(platform, "switchover", guest.name, "--to", "node-b", "--namespace", tenantNamespace);

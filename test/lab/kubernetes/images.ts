@@ -6,7 +6,7 @@
  *   docker.io/twinrun/twinrun:VERSION         node in /opt/twinrun: arguments begin with src/main/operator.ts or the like
  *   docker.io/twinrun/twinrun-hook:VERSION    the same files, starts the hook with the arguments it is given, if any
  *   docker.io/twinrun/twinrun-vault:VERSION   on request: the first with QEMU's tools for disks, but without QEMU itself
- *   docker.io/lab/etcd:1                      the etcd of this machine
+ *   docker.io/lab/etcd:1                      the etcd and etcdctl of this machine
  *
  * Kept in $TWINRUN_CACHE/kubernetes/twinrun-images, named by the hash of their inputs; layers that did not change are
  * reused. Needs root to compile the hook's code as its runtime user.
@@ -88,7 +88,7 @@ export async function provideTwinrunImages(log: LogLine, hasVault = false): Prom
     const base = provideLayer(cacheDirectory, "base", hashOf(listBaseFiles()), fillBase);
     const modules = provideLayer(cacheDirectory, "modules", hashOf([join(checkout, "package-lock.json")]), fillModules);
     const source = await provideSource(cacheDirectory, [base, modules], await provideImageShim(log));
-    const etcd = provideLayer(cacheDirectory, "etcd", hashOf(listRuntimeFiles(findEtcd())), fillEtcd);
+    const etcd = provideLayer(cacheDirectory, "etcd", hashOf(listEtcdFiles()), fillEtcd);
     const provideVault = (): string => {
       const tools = provideLayer(cacheDirectory, "disk-tools", hashOf(listDiskTools()), (root) => {
         listDiskTools().forEach((path) => copyInto(root, path));
@@ -142,6 +142,7 @@ function listRuntimeFiles(binary: string): string[] {
 
 const findNode = (): string => realpathSync(join(checkout, "node_modules/.bin/node"));
 const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "etcd");
+const listEtcdFiles = (): string[] => [...new Set([findEtcd(), "/usr/bin/etcdctl"].flatMap(listRuntimeFiles))];
 const listDiskTools = (): string[] => [
   ...new Set(["/usr/bin/qemu-img", "/usr/bin/qemu-storage-daemon"].flatMap(listRuntimeFiles)),
 ];
@@ -206,7 +207,7 @@ function fillModules(root: string): void {
 }
 
 function fillEtcd(root: string): void {
-  for (const path of listRuntimeFiles(findEtcd())) {
+  for (const path of listEtcdFiles()) {
     copyInto(root, path === findEtcd() ? "/usr/bin/etcd" : path);
   }
   copyFileSync(findEtcd(), join(root, "usr/bin/etcd"));

@@ -4,10 +4,12 @@ import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import type { PairStoreReport } from "../../../replication/core/pair-store-report.ts";
 import { formatContent, listReplicaViews } from "../../core/content-text.ts";
 import { formatObjectName } from "../../core/server-volumes.ts";
-import { execInPod, findPodOn } from "../../doctor/pod-command.ts";
+import { findPodOn } from "../../doctor/pod-command.ts";
 import { confirm } from "../shell/confirm.ts";
 import { kinds, listObjects, type Session, type Command } from "../shell/session.ts";
 import { pickFlags } from "../shell/command.ts";
+import { execPairCommand } from "../../doctor/quorum-commands.ts";
+import { explainForceSole } from "../../core/server-recovery-plan.ts";
 
 const PAIR_SUBCOMMANDS = ["status", "force-sole"] as const;
 
@@ -33,9 +35,7 @@ async function runPair(session: Session): Promise<number> {
     throw usageError(`pair needs ${PAIR_SUBCOMMANDS.join(" or ")} before the node`);
   }
   const pod = await findPodOn(session, "pair-store", node);
-  const exec = (...args: readonly string[]): Promise<string> =>
-    execInPod(session, pod, "quorum", ["node", "src/main/pair.ts", ...args, "--directory=/var/lib/twinrun-pair"]);
-  const status = await exec("status");
+  const status = await execPairCommand(session, pod, "status");
   if (subcommand === "status") {
     session.terminal.print([status.trimEnd()]);
     return 0;
@@ -52,14 +52,13 @@ async function runPair(session: Session): Promise<number> {
   await confirm(session, {
     explains: [
       ...copies,
-      `${node} decides alone, without ${peerNode} and without the witness.`,
-      `Decisions that ${peerNode} has made alone are lost, so a VM may continue from outdated disks.`,
+      ...explainForceSole(node, peerNode),
       `If ${peerNode} still runs, the result is SPLIT BRAIN: clients see two VMs, and the writes of one are lost.`,
     ],
     asks: `Are you sure that ${peerNode} is off?`,
     word: node,
   });
-  await exec("force-sole", "--confirm");
+  await execPairCommand(session, pod, "force-sole", "--confirm");
   session.terminal.print([`${node} decides alone; check the VMs with: kubectl twinrun status -A`]);
   return 0;
 }

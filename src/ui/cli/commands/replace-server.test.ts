@@ -1,12 +1,13 @@
 /** The plugin's commands for lost servers and power failures, against a fake API server. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buildSampleCluster, changeSample, findSample } from "../../../../test/console/sample-clusters.ts";
 import { FakeApiServer, type FakeObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildLocalClaim, loseServer } from "../../../../test/fixtures/ui/lost-server.ts";
 import { buildRetiredVolume } from "../../../../test/fixtures/ui/retired-volumes.ts";
+import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { readShutdownRequest } from "../../../api/site-shutdown.ts";
 import { present } from "../../../lib/assert.ts";
 import { plainPalette } from "../../../lib/colors.ts";
@@ -208,7 +209,103 @@ describe("replace-server", () => {
     expect((await twinrun(STEP)).text).toContain("TopoLVM retains its Node until it can delete shop/tools; to allow");
   });
 
+  describe("--restore-labels", () => {
+    const RESTORE = "replace-server node-c --restore-labels --yes";
+    const LINKS = "twinrun.dev/replication-links";
+    const addressed = (address: string): object => ({ addresses: [{ type: "InternalIP", address }] });
+    const joinServer = (name: string, address: string, labels = {}): void =>
+      api.put({
+        apiVersion: "v1",
+        kind: "Node",
+        metadata: { name, uid: "new", labels },
+        status: addressed(address),
+      } as FakeObject);
+
+    beforeEach(() => {
+      const own = { "node-role.kubernetes.io/etcd": "true", [NODE_ID]: "left", "example.org/host": "node-c" };
+      const labels = { ...own, [ZONE]: "east", "kubernetes.io/arch": "amd64" };
+      const annotations = { [LINKS]: "direct=198.51.100.3", "twinrun.dev/ignore-hardware": "fan" };
+      changeSample(api, "Node", "node-c", { metadata: { labels, annotations }, status: addressed("192.0.2.3") });
+    });
+
+    test("adds what the new server lacks, apart from the old one's roles and identity, and only once", async () => {
+      expect(await twinrun(RESTORE)).toEqual(failure("no labels of node-c are stored"));
+      expect((await twinrun("replace-server node-c --yes")).text).toMatch(/labels: .* node-c --restore-labels\n$/);
+      expect(await twinrun(RESTORE)).toEqual(failure("the new node-c has not joined"));
+      joinServer("node-c", "192.0.2.3", { [ZONE]: "west" });
+      expect((await twinrun(RESTORE)).text).toMatch(
+        /set them yourself .*etcd=true .*nodeid=left .*ignore-hardware=fan/,
+      );
+      const { labels, annotations } = findSample(api, "Node", "node-c").metadata as ObjectMeta;
+      expect([labels, annotations]).toEqual([{ rack: "2", [ZONE]: "west" }, { [LINKS]: "direct=198.51.100.3" }]);
+      expect(await twinrun(RESTORE)).toEqual(failure("no labels of node-c are stored"));
+    });
+
+    test("gives a server with another address none of the old links", async () => {
+      await twinrun("replace-server node-c --to node-e --yes");
+      joinServer("node-e", "192.0.2.5");
+      expect((await twinrun(`${RESTORE} --to node-e`)).text).toMatch(/set them yourself .*replication-links/);
+      const { labels, annotations = {} } = findSample(api, "Node", "node-e").metadata as ObjectMeta;
+      expect([labels, annotations]).toEqual([{ rack: "2", [ZONE]: "east" }, {}]);
+    });
+
+    test("does not take the old Node for the new one, nor change one that was exchanged after the plan", async () => {
+      const old = findSample(api, "Node", "node-c");
+      await twinrun("replace-server node-c --yes");
+      api.put(old);
+      expect(await twinrun(RESTORE)).toEqual(failure("the new node-c has not joined"));
+      joinServer("node-c", "192.0.2.3");
+      api.admit = ({ path }) => {
+        if (path.includes("selfsubject")) {
+          api.put({ apiVersion: "v1", kind: "Node", metadata: { name: "node-c", uid: "third" } });
+        }
+        return undefined;
+      };
+      expect(await twinrun(RESTORE)).toEqual(failure("have changed meanwhile"));
+    });
+  });
+
+  test("--reason overrides a pair store that waits, in the pod of the remaining server", async () => {
+    const labels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "pair-store" };
+    for (const nodeName of ["node-c", "node-b"]) {
+      const metadata = { namespace: "twinrun", name: `store-${nodeName}`, labels };
+      api.put({
+        apiVersion: "v1",
+        kind: "Pod",
+        metadata,
+        spec: { nodeName },
+        status: { phase: "Running" },
+      } as FakeObject);
+    }
+    const commands: string[] = [];
+    api.onStream = (_, query) => (socket) => {
+      commands.push(query.getAll("command")[2] ?? "");
+      const standing = commands.includes("force-sole") ? "Sole" : "Waiting";
+      const report = { node: "node-b", peerNode: "node-c", standing, witness: { problem: "no route" } };
+      socket.send(Buffer.from(`\u0001${JSON.stringify(report)}`));
+      socket.send(Buffer.from('\u0003{"status":"Success"}'));
+      socket.close();
+    };
+    expect(await twinrun("replace-server node-c --reason fire")).toEqual(failure("on node-b waits (no route)"));
+    expect(commands).toEqual(["status"]);
+    expect((await twinrun("replace-server node-c --reason fire --yes")).text).toContain("shop/web runs on node-b.");
+    expect(commands.filter((each) => each !== "status")).toEqual(["force-sole"]);
+    expectReplaced();
+  });
+
+  test("says what to do if the API server does not respond", async () => {
+    const down = join(directory, "down");
+    const stopped = await FakeApiServer.open({});
+    writeFileSync(down, readFileSync(kubeconfig, "utf8").replace(api.url.origin, stopped.url.origin));
+    await stopped.close();
+    const { text } = await twinrun(`replace-server node-c --reason fire --kubeconfig ${down}`);
+    expect(text).toMatch(/Do not reboot.*start the witness or node-c.*rebuild-control-plane[.]md/s);
+  });
+
   test.each([
+    ["node-b --reason fire", "node-b is Ready, so it is not known to be down"],
+    ["node-c --reason fire --restore-labels", "omit --reason"],
+    ["node-c --reason fire --to node-b", "--to must not be node-b"],
     ["node-x", "there is no node node-x"],
     ["node-b", "shop/web is not known to have a current copy without node-b"],
     ["node-c --to node-b", "--to must not be node-b"],
