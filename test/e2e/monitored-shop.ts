@@ -73,7 +73,7 @@ const isHealthy = (vm: ProtectedVm): boolean =>
 export type DatabaseLocation = { readonly node: string; readonly volume: string };
 /** The slowdowns of both guests. */
 export type Findings = { readonly database: Slowdown; readonly shop: Slowdown };
-/** The median time of an order in milliseconds: before the disk is slow, while it is, and after its repair. */
+/** The median time of an order in milliseconds: before the disk is slow, while it is, and after the remedy. */
 export type OrderTimes = { readonly beforeMs: number; readonly duringMs: number; readonly afterMs: number };
 
 type Instance = KubeObject & {
@@ -118,11 +118,11 @@ export class MonitoredShop {
     };
   }
 
-  /** Resolves when the database's slowdown is attributed to its standby's disk. */
-  async waitUntilStandbyIsSlow(): Promise<Slowdown> {
-    const isFound = (vm: ProtectedVm): boolean => activeSlowdownOf(vm)?.causes.join() === "StandbyDisk";
-    const vm = await this.#cluster.waitForProtectedVm(database, isFound, WAIT_MS_MAX);
-    return present(activeSlowdownOf(vm), "the database is slow");
+  /** Resolves when the database is protected without a replica on `node`. */
+  async waitUntilMovedFrom(node: string): Promise<void> {
+    const hasLeft = ({ status }: ProtectedVm): boolean =>
+      [status?.primary, status?.standby].every((replica) => (replica?.node ?? node) !== node);
+    await this.#cluster.waitForProtectedVm(database, (vm) => isReady(vm) && hasLeft(vm), WAIT_MS_MAX);
   }
 
   /** The median time of a customer's orders, in milliseconds. Throws if an order is not stored. */
@@ -160,41 +160,20 @@ export function checkFindings(found: Findings, { node, volume }: DatabaseLocatio
       observed: found.shop.says,
     },
     {
-      description: "both guests offer a switchover of the database",
-      isMet: command?.includes(`switchover ${database}`) === true && found.shop.remedy?.command === command,
+      description: "both guests offer to move the database's replica",
+      isMet: command?.includes(`patch pvm ${database} `) === true && found.shop.remedy?.command === command,
       observed: JSON.stringify([found.database.remedy, found.shop.remedy]),
     },
   ];
 }
 
-/** Checks the diagnosis after the switchover, when durable commits wait for the slow disk on the standby. */
-export function checkStandbyFinding(
-  before: Findings,
-  found: Slowdown,
-  { node, volume }: DatabaseLocation,
-): readonly Check[] {
-  return [
-    {
-      description: "the remedy said that commits would still wait for the slow disk",
-      isMet: before.database.remedy?.says.includes("every commit still waits") === true,
-      observed: JSON.stringify(before.database.remedy),
-    },
-    {
-      description: `after the switchover, the diagnosis names volume ${volume} on ${node}, and offers no switchover back`,
-      isMet:
-        found.says.includes(`${volume} on ${node}`) && found.remedy !== undefined && found.remedy.command === undefined,
-      observed: `${found.says} ${JSON.stringify(found.remedy)}`,
-    },
-  ];
-}
-
 export function checkOrders({ beforeMs, duringMs, afterMs }: OrderTimes): readonly Check[] {
-  const observed = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the repair`;
+  const observed = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the move`;
   return [
     { description: "the slow disk delays the customer", isMet: duringMs > Math.max(SLO_MS, 2 * beforeMs), observed },
     {
       description:
-        "the switchover and the repair remove two thirds of the extra latency, and an order meets the SLO again",
+        "the advised move removes two thirds of the extra latency, and an order meets the SLO again",
       isMet: afterMs < Math.min(SLO_MS, beforeMs + (duringMs - beforeMs) / 3),
       observed,
     },

@@ -13,6 +13,7 @@ import { listDependencies, type ProberResponse, sortDependenciesFirst } from "..
 import { type ProbedGuest, type ProbedVm, viewProbedGuest } from "../core/probing/probed-guest.ts";
 import { planProbing, type ProbeSource } from "../core/probing/round-plan.ts";
 import type { ServiceAddress } from "../core/probing/service-address.ts";
+import { findSpareNode, type SpareNode } from "../core/probing/spare-node.ts";
 import { keyOf } from "../../platform/kube/kube-object.ts";
 import { present } from "../../lib/assert.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
@@ -30,7 +31,9 @@ export type MonitoringOptions = Omit<ProberControllerOptions, "findNode"> &
       readonly protectedVms: Pick<ObjectCaches["protectedVms"], "get" | "list" | "listBy">;
       readonly pairs: Pick<ObjectCaches["pairs"], "get" | "listBy">;
       readonly vmis: Pick<ObjectCaches["vmis"], "get">;
-      readonly nodes: Pick<ObjectCaches["nodes"], "get">;
+      readonly nodes: Pick<ObjectCaches["nodes"], "get" | "list">;
+      readonly agents: Pick<ObjectCaches["agents"], "list">;
+      readonly machines: Pick<ObjectCaches["machines"], "get">;
     };
     /** The namespace of the GuestPairs. */
     readonly namespace: string;
@@ -163,6 +166,18 @@ export class MonitoringLoop {
     await Promise.all([...evaluations.values(), ...responses.values()]);
   }
 
+  #findSpare(protectedVm: StoredVm): SpareNode | undefined {
+    const { caches, namespace } = this.#options;
+    const { metadata, spec } = protectedVm;
+    return findSpareNode({
+      protectedVm,
+      pair: findCachedPair(caches, namespace, metadata),
+      machine: spec.virtualMachineRef && caches.machines.get(keyOf({ ...metadata, ...spec.virtualMachineRef })),
+      nodes: caches.nodes.list(),
+      agents: caches.agents.list(),
+    });
+  }
+
   async #evaluate(guest: ProbedGuest, { source, stats, after, ...pending }: PendingInputs): Promise<void> {
     const { caches, nowMs, record, onStatusChanged } = this.#options;
     const { namespace } = guest;
@@ -184,6 +199,7 @@ export class MonitoringLoop {
       standby,
       dependencies: Object.fromEntries(newest),
       findService,
+      spare: this.#findSpare(protectedVm),
     };
     const { shouldPublish, events } = this.#findings.step(responses, protectedVm.spec);
     for (const event of events) {

@@ -1,13 +1,12 @@
 /**
  * `make demo CHAPTER=monitoring`: probes monitor a web shop and its database. When the database's disk slows down,
- * Twinrun identifies the volume and suggests a switchover and a repair.
+ * Twinrun identifies the volume and suggests a move of its replica, which ends the slowdown.
  */
 import {
   buildDatabase,
   buildShop,
   checkFindings,
   checkOrders,
-  checkStandbyFinding,
   database,
   MonitoredShop,
   shop,
@@ -52,26 +51,18 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
 
   narrator.announce("Run the command suggested in the shop's status. The disk stays slow");
   await shell.show(command);
-  const onStandby = await monitored.waitUntilStandbyIsSlow();
-  const switchedMs = await measure();
-  await shell.show(`kubectl twinrun slow ${database} ${namespaceFlag}`);
-
-  narrator.announce("Every commit still waits for the standby's disk. Repair it");
-  await shell.show(`make lab-repair-disk NODE=${location.node}`);
+  await monitored.waitUntilMovedFrom(location.node);
+  await shell.show(`kubectl twinrun status ${namespaceFlag}`);
   const afterMs = await measure();
   await monitored.waitUntilSloMet();
   await shell.show(`kubectl twinrun slow ${namespaceFlag}`);
+  await shell.show(`make lab-repair-disk NODE=${location.node}`);
   narrator.table("Order latency (median)", [
     ["before", `${beforeMs} ms`],
     ["with the slow disk", `${duringMs} ms`],
-    ["after the switchover", `${switchedMs} ms`],
-    ["after the repair", `${afterMs} ms`],
+    ["after the move", `${afterMs} ms`],
   ]);
-  return [
-    ...checkFindings(found, location),
-    ...checkStandbyFinding(found, onStandby, location),
-    ...checkOrders({ beforeMs, duringMs, afterMs }),
-  ];
+  return [...checkFindings(found, location), ...checkOrders({ beforeMs, duringMs, afterMs })];
 }
 
 await runChapter(run, formatProtectedVmDeletion(tenantNamespace, shop, database));

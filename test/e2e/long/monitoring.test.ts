@@ -9,12 +9,12 @@ import { present } from "../../../src/lib/assert.ts";
 import type { Check } from "../../demo/checks.ts";
 import { twinrunImage } from "../../lab/kubernetes/images.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
+import { runBlocks } from "../manual-steps.ts";
 import {
   buildDatabase,
   buildShop,
   checkFindings,
   checkOrders,
-  checkStandbyFinding,
   database,
   type DatabaseLocation,
   type Findings,
@@ -184,14 +184,9 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expectAll(checkFindings(found, place));
   });
 
-  scenario("after the offered command, durable commits still wait for the slow disk, as announced", async () => {
-    const command = present(slow.found.shop.remedy?.command, "a command");
-    await twinrun(platform, ...command.split(" ").slice(2));
-    expectAll(checkStandbyFinding(slow.found, await monitored.waitUntilStandbyIsSlow(), place));
-  });
-
-  scenario("after the repair of the disk, the customer's orders are fast again", async () => {
-    await platform.lab.provideFaultyVolumes().repair(place.node);
+  scenario("after the offered command the customer's orders are fast again, while the disk stays slow", async () => {
+    await runBlocks(platform, [present(slow.found.shop.remedy?.command, "a command")]);
+    await monitored.waitUntilMovedFrom(place.node);
     await monitored.waitUntilSloMet();
     expectAll(checkOrders({ ...slow, afterMs: await monitored.measureOrders() }));
   });

@@ -28,6 +28,7 @@ export type GuestResponses = {
   readonly dependencies: MonitoringRound["dependencies"];
   readonly findService: (name: string) => ServiceAddress;
   readonly changes: readonly string[];
+  readonly spare?: MonitoringRound["spare"];
 };
 
 /** Maximum length of a problem message in the status. */
@@ -56,7 +57,7 @@ export function filterAssigned(response: unknown, assignment: ProbeAssignment): 
 }
 
 export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
-  const { guest, response, dependencies, findService, changes } = responses;
+  const { guest, response, dependencies, findService, changes, spare } = responses;
   const { namespace, name, mode, spec, isInSync, hasDurableCommits } = guest;
   const problems = listServices(guest).flatMap((service) => {
     const found = findService(service);
@@ -73,6 +74,7 @@ export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
     standby: encodeMeasured(guest, guest.standby, responses.standby),
     isInSync,
     hasDurableCommits,
+    spare,
     dependencies,
     serviceProblems: Object.fromEntries(problems),
     changes,

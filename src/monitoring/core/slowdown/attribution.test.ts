@@ -268,15 +268,35 @@ describe("the remedy", () => {
       says: textWith("orders", "node-b", "2 ms"),
       command,
     });
-    expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toEqual(textWith());
   });
 
-  test.each([DURABLE, DURABLE_MIRROR])("with durable commits promises no faster commits (%#)", (options) => {
-    expect(find(SLOW_DISK, options).remedy).toEqual({ says: textWith("every commit"), command });
+  const withSpare = (options: Options = {}, node = "node-c"): Options => ({
+    ...options,
+    alter: (round) => ({ ...(options.alter?.(round) ?? round), spare: { node, placement: ["node-a", "node-b"] } }),
+  });
+  const formatMove = (nodes: string): string =>
+    `kubectl patch pvm orders -n shop --type merge -p '{"spec":{"placement":{"nodes":[${nodes}]}}}'`;
+
+  test.each<[string, Options]>([
+    ["every commit", DURABLE],
+    ["every commit", DURABLE_MIRROR],
+    ["every write", { mode: "HighAvailability" }],
+  ])("for a slow disk is a move of its replica if %s would wait for it after a switchover (%#)", (wait, options) => {
+    expect(find(SLOW_DISK, withSpare(options)).remedy).toEqual({
+      says: textWith("orders-data on node-a", "node-c", "unprotected", wait),
+      command: formatMove('"node-c","node-b"'),
+    });
+    expect(find(SLOW_DISK, options).remedy).toEqual({ says: textWith("spec.placement", "spec.storage", wait) });
+  });
+
+  test("for the standby's slow disk is a move of that replica, with a command that fits into the status", () => {
+    const slow = { ...LATE_ACK, standbyDiskMs: 32 };
+    expect(find(slow, withSpare()).remedy?.command).toBe(formatMove('"node-a","node-c"'));
+    expect(find(slow, withSpare({}, "n".repeat(512))).remedy).toEqual({ says: textWith("spec.placement") });
   });
 
   test("for a contended node is a switchover to one that is not", () => {
-    expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy?.command).toBe(command);
+    expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy).toEqual({ says: textWith("agent on node-a"), command });
   });
 
   test.each<[Names, Conditions, Options]>([

@@ -3,6 +3,7 @@ import type { MonitoringSpec } from "../../../api/monitoring.ts";
 import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
 import type { NodeStats, SideStats } from "../../api/node-stats.ts";
 import type { ProbeResults, ProbeSample } from "../../api/prober-protocol.ts";
+import type { SpareNode } from "../probing/spare-node.ts";
 
 export const ROUND_MS = 5_000;
 
@@ -41,6 +42,8 @@ export type MonitoringRound = {
   readonly isInSync: boolean;
   /** True if responses wait until the standby has synced the guest's flushes. */
   readonly hasDurableCommits?: boolean;
+  /** Where a replica could move to. */
+  readonly spare?: SpareNode | undefined;
   /** The newest findings for the ProtectedVMs of `dependsOn`, by their names; absent for one that is missing or has no probes. */
   readonly dependencies: Readonly<Record<string, MonitoringStatus | undefined>>;
   /** The reason that a Service of `dependsOn` is not probed, by its name. */

@@ -1,4 +1,7 @@
-/** Remedies for a slowdown. A switchover is offered only if the standby's own stats show that it would help. */
+/**
+ * Remedies for a slowdown. A switchover leaves a replica on the slow node, so it is offered only if the standby's own stats show that
+ * it would help, and responses need not wait for what is slow there.
+ */
 import type { Layer, Slowdown } from "../../../api/monitoring-status.ts";
 import type { LayerShare } from "./attribution.ts";
 import type { LayerCosts } from "./layer-costs.ts";
@@ -26,15 +29,22 @@ function offerSwitchover(round: MonitoringRound, message: string, fallback: stri
     : { says: `${fallback} A switchover has to wait until the standby is in sync.` };
 }
 
-/** After a switchover, the slow disk is the standby's. */
-function describeRemainingDelay({ mode, hasDurableCommits }: MonitoringRound): string {
-  if (hasDurableCommits === true) {
-    return "That helps reads, but every commit still waits for the slow disk: repair it, or move that replica to other storage.";
-  }
-  return mode === "FaultTolerant"
-    ? "The slow disk is then the standby's, and still delays responses if it cannot keep up with the writes."
-    : "That helps reads; writes are mirrored, and may still wait for the slow disk.";
+/** The most that the status takes. */
+const COMMAND_LENGTH_MAX = 512;
+
+/** The VM waits for the disks of both replicas, so the slowdown ends only when neither is on the slow one. */
+function offerMove(share: LayerShare, round: MonitoringRound, role: "primary" | "standby"): Remedy {
+  const { name, namespace, spare } = round;
+  const fix = `Repair the storage of ${formatShareSubject(share, round)}, or move that replica to`;
+  const slowNode = round[role]?.node.node ?? "";
+  const nodes = spare?.placement.map((node) => (node === slowNode ? spare.node : node));
+  const command = `kubectl patch pvm ${name} -n ${namespace} --type merge -p '${JSON.stringify({ spec: { placement: { nodes } } })}'`;
+  return spare?.placement.includes(slowNode) !== true || command.length > COMMAND_LENGTH_MAX
+    ? { says: `${fix} another node (spec.placement) or storage class (spec.storage).` }
+    : { says: `${fix} ${spare.node}. ${name} keeps running, and is unprotected during the copy.`, command };
 }
+
+const addSentence = (remedy: Remedy, sentence: string): Remedy => ({ ...remedy, says: `${remedy.says} ${sentence}` });
 
 function remedyDisk(share: LayerShare, { round, now }: RemedyContext): Remedy {
   const [onPrimary, onStandby] = [now.primary, now.standby].map(({ disks }) => disks?.get(share.disk ?? ""));
@@ -43,13 +53,18 @@ function remedyDisk(share: LayerShare, { round, now }: RemedyContext): Remedy {
   if (onPrimary === undefined || onStandby === undefined || onStandby.perMs === 0) {
     return { says: `${fix} Whether a switchover helps is not known: the disk of ${standbyNode} is not measured.` };
   }
+  const standbyMs = formatLatencyMs(onStandby.ms);
   if (onStandby.ms > SWITCHOVER_RATIO_MAX * onPrimary.ms) {
-    return {
-      says: `${fix} Moving does not help: the disk of ${standbyNode} takes ${formatLatencyMs(onStandby.ms)} ms.`,
-    };
+    return { says: `${fix} A switchover does not help: the disk of ${standbyNode} takes ${standbyMs} ms.` };
   }
-  const moves = `A switchover moves ${round.name} to ${standbyNode}, whose disk responds in ${formatLatencyMs(onStandby.ms)} ms.`;
-  return offerSwitchover(round, `${moves} ${describeRemainingDelay(round)}`, fix);
+  if (round.hasDurableCommits === true || round.mode === "HighAvailability") {
+    const wait = round.hasDurableCommits === true ? "commit" : "write";
+    const warning = `A switchover alone helps only reads: every ${wait} would still wait for the slow disk.`;
+    return addSentence(offerMove(share, round, "primary"), warning);
+  }
+  const moves = `A switchover moves ${round.name} to ${standbyNode}, whose disk responds in ${standbyMs} ms.`;
+  const rest = "The slow disk is then the standby's. If it cannot keep up with the writes, move that replica too.";
+  return offerSwitchover(round, `${moves} ${rest}`, fix);
 }
 
 function remedyCpu({ round, now }: RemedyContext): Remedy {
@@ -60,9 +75,10 @@ function remedyCpu({ round, now }: RemedyContext): Remedy {
     return { says: `${fix} Whether a switchover helps is not known: the load of the two nodes is not measured.` };
   }
   const waits = `tasks wait for a CPU ${Math.round(100 * onStandby)} % of the time`;
+  const rest = `Replication still needs the agent on ${primaryNode}: if a delay remains, move other workloads off that node.`;
   return onStandby > Math.min(PRESSURE_MAX, SWITCHOVER_RATIO_MAX * onPrimary)
-    ? { says: `${fix} Moving does not help: on ${standbyNode} ${waits}.` }
-    : offerSwitchover(round, `A switchover moves ${round.name} to ${standbyNode}, where ${waits}.`, fix);
+    ? { says: `${fix} A switchover does not help: on ${standbyNode} ${waits}.` }
+    : offerSwitchover(round, `A switchover moves ${round.name} to ${standbyNode}, where ${waits}. ${rest}`, fix);
 }
 
 const REMEDIES: Record<Layer, (share: LayerShare, context: RemedyContext) => Remedy> = {
@@ -76,18 +92,17 @@ const REMEDIES: Record<Layer, (share: LayerShare, context: RemedyContext) => Rem
     says: "Find the process that changes so much memory. If that is unavoidable, HighAvailability copies no memory, but restarts the VM after a failure.",
   }),
   ProcessorLimit: () => ({
-    says: "Raise or remove the CPU limit in the VirtualMachine. Moving does not help: the limit applies on both nodes.",
+    says: "Raise or remove the VM's CPU limit, which takes a restart. Moving does not help: the limit applies on both nodes.",
   }),
   NodeProcessor: (_, context) => remedyCpu(context),
   Engine: ({ role = "primary" }, { round }) => ({
-    says: `Give Twinrun's agent on ${nodeNameOf(round, role)} more CPU. Moving does not help: checkpoints need the engines of both nodes.`,
+    says: `Give Twinrun's agent on ${nodeNameOf(round, role)} more CPU. A switchover does not help: checkpoints need the engines of both nodes.`,
   }),
   Disk: remedyDisk,
-  StandbyDisk: (share, { round }) => ({
-    says: `Check the storage of ${formatShareSubject(share, round)}. Do not switch over: the VM would run on that volume.`,
-  }),
+  StandbyDisk: (share, { round }) =>
+    addSentence(offerMove(share, round, "standby"), "Do not switch over: the VM would run on that volume."),
   ReplicationLink: (share, { round }) => ({
-    says: `Look for congestion or delay on ${formatShareSubject(share, round)}. Moving does not help: the same link is used in the other direction.`,
+    says: `Look for congestion or delay on ${formatShareSubject(share, round)}. A switchover does not help: the same link is used in the other direction.`,
   }),
   Resync: () => ({
     says: "It ends with the resync. To slow resyncs down, set resyncMiBPerSecond for the VM that is copied.",
