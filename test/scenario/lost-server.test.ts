@@ -1,7 +1,7 @@
 /** `replace-server --reason` with the operator: one plan brings back the VMs of a lost server, and then removes it. */
 import { describe, expect, test } from "@jest/globals";
 import { LAST_OVERRIDE_ANNOTATION, parseOverrideRequest } from "../../src/api/requests.ts";
-import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { type Json, mergeJson, readObjects } from "../../src/lib/json-merge.ts";
 import { known } from "../../src/lib/known.ts";
 import type { PairStoreReport } from "../../src/replication/core/pair-store-report.ts";
@@ -238,6 +238,24 @@ describe("a server that may still run", () => {
     expect(readPlan).toThrow("node-a is still connected to the pair store on node-b");
   });
 
+  test("is refused while its agent reports, because only its kubelet has failed", async () => {
+    await begin(BEHIND);
+    const plan = readPlan();
+    const reportedAgo = (seconds: number): ServerFacts => {
+      const facts = readFacts();
+      const reportedAt = new Date(facts.nowMs - 1_000 * seconds).toISOString();
+      const pairs = facts.pairs.map((pair) => {
+        const sides = readObjects(pair, "status", "sides");
+        const status = { sides: sides.map((side) => (side["node"] === "node-a" ? { ...side, reportedAt } : side)) };
+        return mergeJson(pair, { status }) as GuestPairView;
+      });
+      return { ...facts, pairs };
+    };
+    expect(() => readPlan(reportedAgo(70))).toThrow("the agent on node-a still reports");
+    expect(decide(plan, reportedAgo(70))).toMatchObject({ tag: "refused", actions: [] });
+    expect(readPlan(reportedAgo(80)).text).toContain("node-a is down.");
+  });
+
   test("ends a plan that was confirmed", async () => {
     await begin(BEHIND);
     const plan = readPlan();
@@ -337,4 +355,42 @@ test("a VM is started only if the plan has said so, and not again after GitOps h
   expect(decide({ basis: decide(plan).basis ?? plan.basis }).message).toContain(
     "shop/web: spec.runState is Stopped again",
   );
+});
+
+test("a VM that was stopped in sync is not started only because the other server's agent is not ready yet", async () => {
+  await begin("twinrun stop db; wait 20; power node-a off; wait 100; agent node-b off; wait 2");
+  expect(readPlan).toThrow("shop/db is in an Unknown state: node-b has no ready agent");
+  await run("agent node-b on; wait 10");
+  expect(readPlan().text).toContain("shop/db is stopped, and stays so.");
+});
+
+test("the copy of a VM that was stopped in sync is not called old, but a pair store that waits cannot vouch for it", async () => {
+  await begin("twinrun stop db; wait 20; power node-a off; wait 100");
+  expect(readPlan().text).toMatch(/^shop\/db is stopped, and stays so[.] Its copy on node-b is checked before [^.]*[.]$/m);
+  expect(readPlan().text).not.toContain("LACK");
+  setStore({});
+  expect(readPlan().text).toMatch(/^shop\/db is stopped, and stays so.* Whether node-a has later writes is Unknown/m);
+  expect(readPlan().text).toMatch(/^Claim shop\/db-disk .* LACK[.]$/m);
+  expect(readPlan().text).toContain("shop/web runs on node-b.\n");
+});
+
+test.each(["twinrun stop web; wait 20", "wait 1"])(
+  "a VM that was recovered at another site is not booted here too (%s)",
+  async (before) => {
+    await begin('policy far objective=20; credentials far usable; spec web {"disasterRecovery":{"policyRef":{"name":"far"}}}');
+    await run(`wait 40; power node-b off; wait 15; ${before}; power node-a off; power node-b on; wait 100`);
+    const earlier = readPlan();
+    await run("vault superseded; wait 30");
+    const plan = readPlan();
+    expect(plan.text).toMatch(/^shop\/web is not recovered, because it was started at another site/m);
+    expect(plan.text).not.toContain("deleted");
+    expect([plan, earlier].map((each) => listPatched(decide(each)))).toEqual([["db"], ["db"]]);
+  },
+);
+
+test("a VM that does not boot after its override says why", async () => {
+  await begin(BEHIND);
+  const plan = readPlan();
+  await run("fail-starts no image; kill node-b; wait 100");
+  expect(await follow(plan, 60)).toContain("no image");
 });

@@ -1,13 +1,16 @@
 /** What the loss of a server means for the quorum and for each VM; see server-recovery.ts. */
 import type { ReplicaContent } from "../../api/replica-content.ts";
 import { isCopyInUse } from "../../cluster/core/guest/only-copies.ts";
+import { UNRESPONSIVE_AFTER_MS } from "../../cluster/core/guest/pair-view.ts";
 import { isContested } from "../../cluster/core/guest/replica-conflict.ts";
-import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
+import { isNodeReady, isWorkingAgent, readNodeState } from "../../cluster/core/objects/node-eligibility.ts";
 import type { KubeCondition } from "../../cluster/core/objects/object-views.ts";
 import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { findMigration, type ProtectedVmView, type SideStatusView } from "../../cluster/core/objects/vm-views.ts";
+import { elapsedSince } from "../../lib/elapsed.ts";
 import type { PairStoreReport } from "../../replication/core/pair-store-report.ts";
 import { formatContent } from "./content-text.ts";
+import { hasMovedToOtherSite } from "./guest-changes.ts";
 import { findOwnerBlocker } from "./owner-confirmation.ts";
 import {
   findSurvivorBlocker,
@@ -60,11 +63,23 @@ export const findPairStore = ({ loss }: ServerFacts): PairStoreReport | undefine
 export const hasLostRecord = (facts: ServerFacts, vm: ProtectedVmView, node: string): boolean =>
   findQuorumCondition(facts, vm, node)?.reason === "RecordLost";
 
+/** A recent report that is newer than the node's failure shows that only the kubelet has failed. */
+function isAgentReporting({ name, nodes, agents, pairs, nowMs }: ServerFacts): boolean {
+  const { unavailableSinceMs = 0 } = readNodeState(name, nodes, agents);
+  return pairs
+    .flatMap(({ status }) => status?.sides ?? [])
+    .flatMap(({ node, reportedAt }) => (node === name ? [Date.parse(reportedAt)] : []))
+    .some((atMs) => atMs > unavailableSinceMs && elapsedSince(atMs, nowMs) <= UNRESPONSIVE_AFTER_MS);
+}
+
 /** A server that is only cut off from the API server is not Ready either, and may still run VMs. */
 export function findSignOfLife(facts: ServerFacts, { node, vms }: OldServer): string | undefined {
   const { name } = facts;
   if (isNodeReady(node)) {
     return `${name} is Ready`;
+  }
+  if (isAgentReporting(facts)) {
+    return `the agent on ${name} still reports`;
   }
   const store = findPairStore(facts);
   if (store?.peerNode === name && store.isPeerConnected) {
@@ -110,6 +125,9 @@ export function evaluateVmNeed(facts: ServerFacts, server: OldServer, vm: Protec
     const state = base.isRunning ? `runs on ${node}` : "is not recovered";
     return { ...base, tag: "blocked", summary: `${state}: ${blocker ?? explainVmState(vm)}` };
   }
+  if (hasMovedToOtherSite(vm)) {
+    return { ...base, tag: "blocked", summary: "is not recovered, because it was started at another site" };
+  }
   return { ...base, ...evaluateStart(facts, base, survivor) };
 }
 
@@ -148,6 +166,10 @@ function evaluateStart(
   const state = findVmState(vm);
   if (state !== "Down" && state !== "Stopped") {
     return { tag: "unknown", summary: `is in an Unknown state: ${explainVmState(vm)}` };
+  }
+  // Without its agent no copy is proven, so a current one would seem to need an override.
+  if (!facts.agents.some((pod) => pod.spec?.nodeName === node && isWorkingAgent(pod))) {
+    return { tag: "unknown", summary: `is in an Unknown state: ${node} has no ready agent` };
   }
   if (content === undefined) {
     return { tag: "unknown", summary: `is not running, and its copy on ${node} is Unknown` };

@@ -4,7 +4,7 @@ import type { PairStoreReport } from "../../replication/core/pair-store-report.t
 import type { RecoveryConsent } from "../api/console-protocol.ts";
 import { formatContent } from "./content-text.ts";
 import { formatNodeNames, viewControlPlane } from "./control-plane.ts";
-import type { OldServer, ServerFacts } from "./server-checks.ts";
+import { listUncheckedVms, type OldServer, type ServerFacts, viewOldServer } from "./server-checks.ts";
 import { evaluateVmNeed, findPairStore, findQuorumCondition, findSignOfLife, type VmNeed } from "./server-loss.ts";
 import { identifyCopy } from "./server-recovery.ts";
 import { formatObjectName } from "./server-volumes.ts";
@@ -57,6 +57,9 @@ export function planServerRecovery(
   }
   const needs = server.vms.map((vm) => evaluateVmNeed(facts, server, vm));
   const helped = needs.filter(({ tag }) => tag === "quorum" || tag === "override");
+  // The API server may be restored from a backup, so only the store could show that a stopped VM has not run since.
+  const mayLackWrites = ({ tag, isRunning }: VmNeed): boolean =>
+    tag === "override" || (waiting !== undefined && !isRunning);
   const vms = helped.map((need) => ({
     uid: need.vm.metadata.uid ?? "",
     node: need.node,
@@ -67,8 +70,7 @@ export function planServerRecovery(
     tag: "possible",
     explains: [explainControlPlane(facts), ...explainQuorum(facts, needs, waiting)],
     needs,
-    // What a store grants after its override counts as an override too.
-    overridden: helped.filter(({ tag }) => tag === "override" || waiting !== undefined),
+    overridden: needs.filter(mayLackWrites),
     consent: {
       why,
       vms,
@@ -118,6 +120,9 @@ function explainCopyAge({ nowMs }: ServerFacts, { node, content }: VmNeed): stri
   return `Its copy on ${node} was last reported as ${formatContent(content)}, ${age}.`;
 }
 
+const needsCheck = (facts: ServerFacts, { vm }: VmNeed): boolean =>
+  listUncheckedVms(facts, viewOldServer(facts)).includes(vm);
+
 /** One line for a VM. */
 export function explainNeed(facts: ServerFacts, { overridden }: ServerRecoveryPlan, need: VmNeed): string {
   const { vm, tag, summary, isRunning } = need;
@@ -129,7 +134,9 @@ export function explainNeed(facts: ServerFacts, { overridden }: ServerRecoveryPl
     const doubt = overridden.includes(need)
       ? ` Whether ${facts.name} has later writes is Unknown: they would be LOST.`
       : "";
-    return `${head} ${explainCopyAge(facts, need)}${doubt}`;
+    // The age of a copy that has the end of a stop is only that of the stop.
+    const isCurrent = tag === "nothing" && doubt === "" && needsCheck(facts, need);
+    return `${head} ${isCurrent ? `Its copy on ${need.node} is checked before anything is deleted.` : explainCopyAge(facts, need)}${doubt}`;
   }
   return `${head} ${explainCopyAge(facts, need)} ${explainOverride(facts, need)}`;
 }

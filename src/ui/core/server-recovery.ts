@@ -7,7 +7,7 @@
  */
 import { LAST_OVERRIDE_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
-import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import type { RecoveryConsent, ReplacementBasis } from "../api/console-protocol.ts";
 import { encodeRequest } from "./confirmations.ts";
@@ -122,7 +122,13 @@ function decideVmStep(facts: ServerFacts, need: VmNeed, context: VmContext): Pro
   if (need.needsStart) {
     return decideStart(vm, context);
   }
-  return tag === "override" ? decideOverride(facts, need, context) : wait(state);
+  return tag === "override" ? decideOverride(facts, need, context) : wait(`${state}${formatStall(vm)}`);
+}
+
+/** A VM may be down for another cause than the quorum, which would otherwise look like an endless wait for that. */
+function formatStall(vm: ProtectedVmView): string {
+  const { message } = findVmCondition(vm, "Ready") ?? {};
+  return message === undefined ? "" : ` (${message})`;
 }
 
 function planPatch({ metadata: { namespace, name } }: ProtectedVmView, patch: Json, done: string): ServerAction {
@@ -149,7 +155,7 @@ function decideOverride(facts: ServerFacts, need: VmNeed, context: VmContext): P
   const { shown, who, why, at } = context;
   const [name, request] = [formatObjectName(vm), `override ${shown.uid}`];
   const { annotations = {} } = vm.metadata;
-  const progress = wait(`starting ${name} on ${node}`);
+  const progress = wait(`starting ${name} on ${node}${formatStall(vm)}`);
   const isApplied = parseOverrideRequest(annotations[LAST_OVERRIDE_ANNOTATION])?.at === at;
   if (isApplied || annotations[requestAnnotations.forceOwner] !== undefined) {
     return progress;

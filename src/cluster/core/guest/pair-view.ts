@@ -83,7 +83,7 @@ export type PairView = {
 };
 
 /** The side that runs a guest reports at least once a minute; see side-status.ts. */
-const UNRESPONSIVE_AFTER_MS = 75_000;
+export const UNRESPONSIVE_AFTER_MS = 75_000;
 /** An older report does not indicate a transition in progress. */
 const TRANSITION_REPORT_AGE_MAX_MS = 30_000;
 /**
