@@ -13,7 +13,7 @@ const needsRack = { spec: { template: { spec: { nodeSelector: { rack: "1" } } } 
 
 function find({ spec = {}, nodeC = {}, machine }: Changes = {}): ReturnType<typeof findSpareNode> {
   const { protectedVm, pair } = buildShop();
-  const notes = JSON.stringify({ machine: { type: "pc-q35-9.2" } });
+  const notes = JSON.stringify({ first: "node-a", machine: { type: "pc-q35-9.2" } });
   const labels = { [SCHEDULABLE_LABEL]: "true", rack: "1" };
   const status = { conditions: [{ type: "Ready", status: "True" }] };
   const facts: unknown = {

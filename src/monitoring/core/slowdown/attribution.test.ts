@@ -283,7 +283,7 @@ describe("the remedy", () => {
     ["every write", { mode: "HighAvailability" }],
   ])("for a slow disk is a move of its replica if %s would wait for it after a switchover (%#)", (wait, options) => {
     expect(find(SLOW_DISK, withSpare(options)).remedy).toEqual({
-      says: textWith("orders-data on node-a", "node-c", "unprotected", wait),
+      says: textWith("orders-data on node-a", "node-c", "unprotected", "connections on the pod network", wait),
       command: formatMove('"node-c","node-b"'),
     });
     expect(find(SLOW_DISK, options).remedy).toEqual({ says: textWith("spec.placement", "spec.storage", wait) });
@@ -292,6 +292,7 @@ describe("the remedy", () => {
   test("for the standby's slow disk is a move of that replica, with a command that fits into the status", () => {
     const slow = { ...LATE_ACK, standbyDiskMs: 32 };
     expect(find(slow, withSpare()).remedy?.command).toBe(formatMove('"node-a","node-c"'));
+    expect(find(slow, withSpare()).remedy?.says).not.toContain("connections on");
     expect(find(slow, withSpare({}, "n".repeat(512))).remedy).toEqual({ says: textWith("spec.placement") });
   });
 

@@ -39,9 +39,13 @@ function offerMove(share: LayerShare, round: MonitoringRound, role: "primary" | 
   const slowNode = round[role]?.node.node ?? "";
   const nodes = spare?.placement.map((node) => (node === slowNode ? spare.node : node));
   const command = `kubectl patch pvm ${name} -n ${namespace} --type merge -p '${JSON.stringify({ spec: { placement: { nodes } } })}'`;
+  const switchover = role === "primary" ? " It first switches over, which breaks connections on the pod network." : "";
   return spare?.placement.includes(slowNode) !== true || command.length > COMMAND_LENGTH_MAX
     ? { says: `${fix} another node (spec.placement) or storage class (spec.storage).` }
-    : { says: `${fix} ${spare.node}. ${name} keeps running, and is unprotected during the copy.`, command };
+    : {
+        says: `${fix} ${spare.node}. ${name} keeps running, and is unprotected during the copy.${switchover}`,
+        command,
+      };
 }
 
 const addSentence = (remedy: Remedy, sentence: string): Remedy => ({ ...remedy, says: `${remedy.says} ${sentence}` });
