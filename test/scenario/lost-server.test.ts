@@ -30,6 +30,9 @@ const readFacts = (): ServerFacts => ({ ...scenario.cluster.servers.readFacts("n
 /** node-a runs the VMs alone for a while, and then only node-b returns. */
 const BEHIND = "power node-b off; wait 15; power node-a off; power node-b on; wait 100";
 
+const WITH_VAULT =
+  'policy far objective=20; credentials far usable; spec web {"disasterRecovery":{"policyRef":{"name":"far"}}}';
+
 /** The adopted VM db has the user's claim on node-a, and web has a template. Both run on node-a. */
 async function begin(commands: string): Promise<void> {
   [scenario, loss, done] = [new OperatorScenario(), { reason: "fire" }, []];
@@ -196,6 +199,8 @@ test("the pair store is overridden once, and only for its lost server", async ()
   const first = decide(plan);
   expect(listPatched(first)).toEqual(["forceSole"]);
   expect(decide({ basis: first.basis ?? plan.basis })).toMatchObject({ tag: "waiting", actions: [] });
+  setStore({ witness: { kind: "none", isReachable: false }, problem: "run twinrun pair force-sole" });
+  expect(readPlan().text).toContain("\nThe pair store on node-b waits for node-a.\nOVERRIDE");
   setStore({ peerNode: "node-c", isPeerConnected: true });
   expect(readPlan).toThrow("the pair store on node-b waits, but not for node-a");
   loss = { ...loss, store: { tag: "unknown", why: "no permission" } };
@@ -203,11 +208,64 @@ test("the pair store is overridden once, and only for its lost server", async ()
   expect(readPlan().basis.recovery?.soleNode).toBeUndefined();
 });
 
-test("a primary that is paused for the quorum is not said to run, or to be current", async () => {
-  await begin("power node-a off; wait 100");
-  setStore({});
-  const { text } = readPlan(changeSurvivor({ report: { state: "arbitrating" } }));
-  expect(text).toMatch(/^shop\/web is paused on node-b, .* Whether node-a has later writes is Unknown/m);
+test.each(["arbitrating", "declaring", "protected", "handingOver"])(
+  "a primary that is %s may have been superseded, so it is not said to run, or to be current",
+  async (state) => {
+    await begin("power node-a off; wait 100");
+    const paused = (): ServerFacts => changeSurvivor({ report: { state } });
+    expect(decide(readPlan(), paused())).toMatchObject({ tag: "waiting", actions: [] });
+    expect(() => readPlan({ ...paused(), loss: undefined })).toThrow(
+      /^shop\/web is not known to have a current copy without node-a: .* waits for the quorum.*add --reason/,
+    );
+    setStore({});
+    expect(readPlan(paused()).text).toMatch(
+      /^shop\/web is paused on node-b, .* Whether node-a has later writes is Unknown/m,
+    );
+  },
+);
+
+test("a standby that was cut off from its primary holds an old state, which is no sign of life", async () => {
+  await begin(BEHIND);
+  const facts = changeSurvivor({ report: { state: "holding", links: [{ alive: false }] } });
+  expect(readPlan(facts).text).toMatch(/^shop\/web is down[.] .* An OVERRIDE/m);
+  expect(listPatched(decide(readPlan(facts), facts))).toEqual(["db", "web"]);
+});
+
+test.each([
+  [
+    "on",
+    /^shop\/web is down.* LOST[.] Its vault has a NEWER copy, as of \S+Z: kubectl twinrun restore web \d+ -n shop/m,
+  ],
+  ["off", /^shop\/web is down.* LOST[.]$/m],
+])("an override names a recovery point only if that is newer than the copy (vault %s)", async (vault, line) => {
+  await begin(`${WITH_VAULT}; wait 40; vault ${vault}; wait 5; power node-b off; wait 40; ${BEHIND}`);
+  expect(readPlan().text).toMatch(line);
+  // Only a replica that runs the VM learns of a failover to another site.
+  expect(readPlan().text).toMatch(/^If one of these was started at another site, .*: shop\/web[.]$/m);
+});
+
+test.each([{ reason: "fire" }, undefined])(
+  "a volume is not said to have a copy after an earlier override of the pair store (%j)",
+  async (given) => {
+    await begin("power node-a off; wait 100");
+    // The lost server's last report does not show whether it ran the VM alone, so the operator retires nothing.
+    const generation = { term: 2, overrideTerm: 2, syncedVersion: 0 };
+    const facts = { ...changeSurvivor({ report: { content: { generation } } }), loss: given };
+    const plan = readPlan(facts);
+    expect(plan.text.match(/^Claim \S+(?=.* LACK[.]$)/gm)).toEqual(["Claim shop/system-b6f2a5"]);
+    expect(plan.text).not.toContain("shop/web has a current copy");
+    expect(decide(readPlan(), facts).message).toMatch(/^claim shop\/system-b6f2a5 has lost an override meanwhile/);
+    expect(decide(plan, facts).actions.flatMap((action) => action.done?.match(/^deleted claim .*/) ?? [])).toEqual([
+      "deleted claim shop/system-b6f2a5: a user has given it up",
+      "deleted claim shop/db-disk: the VM uses a replica that has its data",
+    ]);
+  },
+);
+
+test("a copy that needs an override is not said to have all commits, as its last engine has reported", async () => {
+  await begin("power node-b off; wait 15; twinrun stop web; wait 20; power node-a off; power node-b on; wait 100");
+  const { text } = readPlan(changeSurvivor({ content: { hasAllCommits: true } }));
+  expect(text).toMatch(/^shop\/web is stopped, and is STARTED[.] .* as of \S+Z, \S+ old[.] .* OVERRIDE/m);
 });
 
 test("a VM that is down is recovered after a user has deleted the Node, although it has no volume there", async () => {
@@ -231,8 +289,9 @@ describe("a server that may still run", () => {
     await begin("wait 1");
     expect(readPlan).toThrow("node-a is Ready, so it is not known to be down");
     await run(BEHIND);
-    expect(() => readPlan(changeSurvivor({ report: { state: "holding" } }))).toThrow(
-      "node-a still replicates shop/web",
+    const links = [{ alive: false }, { alive: true }];
+    expect(() => readPlan(changeSurvivor({ report: { links } }))).toThrow(
+      "node-a is still connected to the replica of shop/web",
     );
     setStore({ isPeerConnected: true });
     expect(readPlan).toThrow("node-a is still connected to the pair store on node-b");
@@ -281,7 +340,7 @@ test("a VM without a usable copy keeps the server, but does not delay the other 
   const plan = readPlan(changeSurvivor({ content: { state: "Inconsistent" } }));
   expect(plan.text).toContain("shop/web has NO usable copy on node-b, which is Inconsistent");
   expect(plan.text).toMatch(/stay for as long as a VM may need them.*\nRecover these VMs from node-a\?$/);
-  expect(plan.text).not.toContain("deleted");
+  expect(plan.text).not.toMatch(/deleted|never start it/);
   // Nor is the server removed when the obstacle has gone, because that was not shown.
   await run("force web node-b");
   expect(await follow(plan)).toMatch(/^refused: node-a is not removed yet/);
@@ -366,7 +425,9 @@ test("a VM that was stopped in sync is not started only because the other server
 
 test("the copy of a VM that was stopped in sync is not called old, but a pair store that waits cannot vouch for it", async () => {
   await begin("twinrun stop db; wait 20; power node-a off; wait 100");
-  expect(readPlan().text).toMatch(/^shop\/db is stopped, and stays so[.] Its copy on node-b is checked before [^.]*[.]$/m);
+  expect(readPlan().text).toMatch(
+    /^shop\/db is stopped, and stays so[.] Its copy on node-b is checked before [^.]*[.]$/m,
+  );
   expect(readPlan().text).not.toContain("LACK");
   setStore({});
   expect(readPlan().text).toMatch(/^shop\/db is stopped, and stays so.* Whether node-a has later writes is Unknown/m);
@@ -374,23 +435,65 @@ test("the copy of a VM that was stopped in sync is not called old, but a pair st
   expect(readPlan().text).toContain("shop/web runs on node-b.\n");
 });
 
-test.each(["twinrun stop web; wait 20", "wait 1"])(
-  "a VM that was recovered at another site is not booted here too (%s)",
-  async (before) => {
-    await begin('policy far objective=20; credentials far usable; spec web {"disasterRecovery":{"policyRef":{"name":"far"}}}');
-    await run(`wait 40; power node-b off; wait 15; ${before}; power node-a off; power node-b on; wait 100`);
-    const earlier = readPlan();
-    await run("vault superseded; wait 30");
-    const plan = readPlan();
-    expect(plan.text).toMatch(/^shop\/web is not recovered, because it was started at another site/m);
-    expect(plan.text).not.toContain("deleted");
-    expect([plan, earlier].map((each) => listPatched(decide(each)))).toEqual([["db"], ["db"]]);
-  },
-);
+test("a VM that was recovered at another site is not booted here too", async () => {
+  await begin(WITH_VAULT);
+  await run("wait 40; power node-b off; wait 15; vault superseded; wait 30");
+  await run("power node-a off; power node-b on; wait 100");
+  const plan = readPlan();
+  expect(plan.text).toMatch(/^shop\/web is not recovered, because it was started at another site/m);
+  expect(plan.text).not.toContain("deleted");
+  expect(listPatched(decide(plan))).toEqual(["db"]);
+});
 
-test("a VM that does not boot after its override says why", async () => {
+test("the wait for a VM that does not boot after its override shows its status", async () => {
   await begin(BEHIND);
   const plan = readPlan();
   await run("fail-starts no image; kill node-b; wait 100");
-  expect(await follow(plan, 60)).toContain("no image");
+  expect(decide(plan).message).toBe("starting shop/db on node-b; starting shop/web on node-b");
+  expect(await follow(plan, 20)).toContain("node-b restarts it from its disks");
+});
+
+describe("both servers are lost in turn:", () => {
+  const readOtherPlan = (): Plan => readPlan({ ...scenario.cluster.servers.readFacts("node-b"), loss });
+
+  test("a VM that has stayed stopped has no copy on the first one's successor, so its volumes stay", async () => {
+    await begin("twinrun stop db; wait 20; power node-a off; wait 100");
+    expect(await follow(readPlan())).toMatch(/^done/);
+    scenario.agents.reinstall("node-a");
+    await run("wait 10; power node-a on; node node-a; wait 40");
+    scenario.cluster.servers.provision();
+    await run("power node-b off; wait 100");
+    expect(readOtherPlan).toThrow(
+      /stay for as long as a VM may need them.*shop\/db .* copy on node-a is Unknown.*shop\/web runs on node-a/s,
+    );
+  });
+});
+
+test.each([
+  ["stopped in sync", "twinrun stop web; wait 20; power node-a off"],
+  ["stopped alone", "power node-b off; wait 15; twinrun stop web; wait 20; power node-a off; power node-b on"],
+  ["down", BEHIND],
+])("nothing is deleted if the remaining disk of a VM that is %s turns out to be empty", async (_, loseServer) => {
+  await begin(`${loseServer}; wait 100`);
+  const plan = readPlan();
+  await run("empty-volume node-b system");
+  expect(await follow(plan)).not.toMatch(/^done/);
+  expect(done.filter((line) => line.startsWith("deleted"))).toEqual([]);
+});
+
+test("a command that is interrupted after each step sends each request once, and finishes", async () => {
+  await begin("power node-b off; wait 15; twinrun stop db; wait 20; power node-a off; power node-b on; wait 100");
+  let message = "";
+  for (let left = 300; left > 0 && !message.startsWith("done"); left -= 1) {
+    const offer = offerReplacement(readFacts());
+    message =
+      offer.tag === "refused" ? await run("wait 1").then(() => offer.message) : await follow({ ...offer, text: "" }, 1);
+  }
+  expect(message).toMatch(/^done/);
+  expect(done.filter((line) => line.startsWith("requested")).toSorted()).toEqual([
+    "requested that node-b owns shop/db",
+    "requested that node-b owns shop/web",
+    "requested the start of shop/db",
+  ]);
+  await expectProtectedOnNewServer();
 });

@@ -138,9 +138,9 @@ export type RecoveryConsent = z.output<typeof recoveryConsent>;
 /** What a user has confirmed for the replacement of a server, and when. `nodeUid` is empty if its Node is gone. */
 const replacementBasis = z.strictObject({
   nodeUid: z.string().max(253),
-  /** The claims of the retired volumes that may be deleted. */
+  /** The claims that may be deleted although they are retired, or lose an override. */
   retiredUids: z.array(uid).max(10_000),
-  /** The VMs in dispute and the exchanged claims that the plan has marked. */
+  /** The VMs in dispute and the exchanged or overridden claims that the plan has marked. */
   doubtUids: z.array(uid).max(10_000).optional(),
   recovery: recoveryConsent.optional(),
   /** The claim of the etcd member that may be replaced. */

@@ -21,6 +21,7 @@ import {
   findOtherNode,
   isCheckRequested,
   isExchangedClaim,
+  isOwnerByOverride,
 } from "./server-evidence.ts";
 import {
   findPairOf,
@@ -116,11 +117,23 @@ export const needsSuccessor = (facts: ServerFacts, { use, vm }: ServerVolume): b
 export const listUnreleased = ({ removable }: OldServer): readonly RetiredVolume[] =>
   removable.flatMap(({ retired }) => (retired !== undefined && needsDecision(retired) ? [retired] : []));
 
+/** The volumes that have lost an override, but are not retired. A lost server's last report need not show its last writes. */
+export const listOverriddenVolumes = (facts: ServerFacts, { isUp, removable }: OldServer): readonly ServerVolume[] =>
+  removable.filter(
+    ({ vm, retired }) =>
+      !isUp &&
+      vm !== undefined &&
+      retired === undefined &&
+      isOwnerByOverride(findPairOf(facts, vm), findOtherNode(facts, vm)),
+  );
+
 /** What else the deletion may cost. The plan marks each of these, and one that arises later needs a new confirmation. */
 export function listDoubts(
   facts: ServerFacts,
-  { vms, removable }: OldServer,
+  server: OldServer,
 ): readonly { readonly uid: string; readonly event: string }[] {
+  const { vms, removable } = server;
+  const overridden = listOverriddenVolumes(facts, server).flatMap(({ claim }) => claim ?? []);
   const disputed = vms.filter((vm) => isInDisputeThere(facts, vm));
   const exchanged = removable.filter((each) => isExchangedClaim(facts, each)).flatMap(({ claim }) => claim ?? []);
   return [
@@ -131,6 +144,10 @@ export function listDoubts(
     ...exchanged.map((claim) => ({
       uid: claim.metadata.uid ?? "",
       event: `claim ${formatObjectName(claim)} was exchanged`,
+    })),
+    ...overridden.map((claim) => ({
+      uid: claim.metadata.uid ?? "",
+      event: `claim ${formatObjectName(claim)} has lost an override`,
     })),
   ];
 }
@@ -157,6 +174,7 @@ export function findReplacementBlocker(facts: ServerFacts, server: OldServer): s
   return (
     findNameBlocker(facts) ??
     server.vms.map((vm) => findVmBlocker(facts, server, vm)).find((each) => each !== undefined) ??
+    findQuorumBlocker(facts, server) ??
     findDisputeBlocker(facts, server) ??
     findRetiredBlocker(facts, server)
   );
@@ -249,6 +267,23 @@ function findDiskBlocker(facts: ServerFacts, { removable }: OldServer, vm: Prote
       `VM, and wait until it is protected; or take disk ${disk.name} out again (${formatResizeCommand(vm.metadata, "--cancel")}, ` +
       `or --remove-disk ${disk.name} once it is attached), ` +
       "or undo the edit that names the claim"
+  );
+}
+
+/** The states of a primary in which the quorum's record may let its standby take over; see replication/core/primary.ts. */
+const CONTESTABLE_STATES = ["declaring", "protected", "handingOver", "arbitrating"];
+
+/** For a server that is down. It may have taken the VM over, which only the quorum can show to the other replica. */
+export function mayBeSuperseded(facts: ServerFacts, vm: ProtectedVmView): boolean {
+  const report = findPairOf(facts, vm)?.status?.sides?.find(({ node }) => node === findOtherNode(facts, vm));
+  return hasReplicaThere(facts, vm) && CONTESTABLE_STATES.some((state) => state === report?.state);
+}
+
+function findQuorumBlocker(facts: ServerFacts, { isUp, vms }: OldServer): string | undefined {
+  const vm = vms.find((each) => !isUp && mayBeSuperseded(facts, each));
+  return (
+    vm &&
+    `${formatObjectName(vm)} is not known to have a current copy without ${facts.name}: its other replica waits for the quorum`
   );
 }
 

@@ -60,10 +60,13 @@ function readSurvivor(facts: EvidenceFacts, vm: ProtectedVmView): Survivor | und
 }
 
 /** For a stopped VM. The replica that an override did not select may have more data, and is retired only once the VM runs. */
-function mayLackWrites(pair: GuestPairView, node: string): boolean {
-  const generation = pair.status?.sides?.find((report) => report.node === node)?.content?.generation;
-  const isOverridden = generation?.syncedVersion === 0 && generation.overrideTerm === generation.term;
-  return isOverridden || isBehindPeer(pair, node);
+const mayLackWrites = (pair: GuestPairView, node: string): boolean =>
+  isOwnerByOverride(pair, node) || isBehindPeer(pair, node);
+
+/** True from an override until the replicas are in sync again. */
+export function isOwnerByOverride(pair: GuestPairView | undefined, node: string | undefined): boolean {
+  const generation = pair?.status?.sides?.find((report) => report.node === node)?.content?.generation;
+  return generation?.syncedVersion === 0 && generation.overrideTerm === generation.term;
 }
 
 function readInspection(facts: EvidenceFacts, pair: GuestPairView, node: string): Survivor["inspection"] {
@@ -109,17 +112,20 @@ export function isExchangedClaim(facts: EvidenceFacts, volume: ServerVolume): bo
   return named !== undefined && named.uid !== named.writtenUid;
 }
 
-/** `confirmedUids`: the retired volumes whose loss the user has accepted. */
+/** `confirmedUids`: the volumes whose loss the user has accepted, because they are retired or lose an override. */
 export function decideVolumeDeletion(
   facts: EvidenceFacts,
   volume: ServerVolume,
   confirmedUids: readonly string[],
 ): DeletionVerdict {
-  const { vm, use, retired } = volume;
+  const { vm, use, retired, claim } = volume;
   const needsConsent = retired !== undefined && needsDecision(retired);
-  return decideDeletion({
+  const verdict = decideDeletion({
     named: readNamedClaim(facts, volume),
     isGivenUp: use === "released" || (needsConsent && confirmedUids.includes(retired.uid)),
     survivor: vm === undefined || needsConsent ? undefined : readSurvivor(facts, vm),
   });
+  // The loser of an override still needs a survivor, but that does not have all of its data.
+  const isGivenUp = verdict.tag === "permitted" && confirmedUids.some((uid) => uid === claim?.metadata.uid);
+  return isGivenUp ? decideDeletion({ isGivenUp }) : verdict;
 }

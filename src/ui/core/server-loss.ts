@@ -16,6 +16,7 @@ import {
   findSurvivorBlocker,
   findVmBlocker,
   hasReplicaThere,
+  mayBeSuperseded,
   type OldServer,
   type ServerFacts,
 } from "./server-checks.ts";
@@ -42,8 +43,6 @@ export type VmNeed = {
   readonly summary: string;
 };
 
-/** The states in which an engine has a session with its peer. */
-const SESSION_STATES = ["syncing", "declaring", "protected", "handingOver", "receiving", "holding"];
 /** The states of a standby that was in sync when its primary fell silent. */
 const FAILOVER_STATES = ["asking", "activating"];
 
@@ -72,23 +71,28 @@ function isAgentReporting({ name, nodes, agents, pairs, nowMs }: ServerFacts): b
     .some((atMs) => atMs > unavailableSinceMs && elapsedSince(atMs, nowMs) <= UNRESPONSIVE_AFTER_MS);
 }
 
+/** The state of a replica proves no connection: a standby that has lost its primary may remain in `holding`. */
+function hasLiveLink(facts: ServerFacts, vm: ProtectedVmView): boolean {
+  const { links = [] } = findReport(facts, vm, findOtherNode(facts, vm) ?? "") ?? {};
+  return links.some(({ alive }) => alive);
+}
+
 /** A server that is only cut off from the API server is not Ready either, and may still run VMs. */
 export function findSignOfLife(facts: ServerFacts, { node, vms }: OldServer): string | undefined {
   const { name } = facts;
   if (isNodeReady(node)) {
     return `${name} is Ready`;
   }
-  if (isAgentReporting(facts)) {
+  // The time of the failure is deleted with the Node.
+  if (node !== undefined && isAgentReporting(facts)) {
     return `the agent on ${name} still reports`;
   }
   const store = findPairStore(facts);
   if (store?.peerNode === name && store.isPeerConnected) {
     return `${name} is still connected to the pair store on ${store.node}`;
   }
-  const vm = vms
-    .filter((each) => hasReplicaThere(facts, each))
-    .find((each) => SESSION_STATES.includes(findReport(facts, each, findOtherNode(facts, each) ?? "")?.state ?? ""));
-  return vm && `${name} still replicates ${formatObjectName(vm)}`;
+  const vm = vms.find((each) => hasReplicaThere(facts, each) && hasLiveLink(facts, each));
+  return vm && `${name} is still connected to the replica of ${formatObjectName(vm)}`;
 }
 
 type Survivor = {
@@ -104,7 +108,7 @@ function viewSurvivor(facts: ServerFacts, vm: ProtectedVmView, node: string): Su
   if (pair === undefined || report === undefined || summarizePair(pair).primary !== node) {
     return { report, isOwner: false };
   }
-  const activity = ["arbitrating", "diverged"].includes(report.state) ? "paused" : "running";
+  const activity = report.state === "diverged" || mayBeSuperseded(facts, vm) ? "paused" : "running";
   return { report, isOwner: true, activity: isCopyInUse(pair, facts.nowMs) ? activity : undefined };
 }
 

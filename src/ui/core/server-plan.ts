@@ -9,6 +9,7 @@ import {
   findReplacementBlocker,
   isInDisputeThere,
   listDoubts,
+  listOverriddenVolumes,
   listUncheckedVms,
   listUnreleased,
   needsSuccessor,
@@ -68,7 +69,7 @@ function offerRecovery(facts: ServerFacts, server: OldServer, reason: string): R
   const { consent, needs } = plan;
   const explains = [
     ...plan.explains,
-    explainPower(facts, server),
+    consent.removesServer ? explainPower(facts, server) : `${name} is down. Make sure that it is off.`,
     ...needs.map((need) => `${explainNeed(facts, plan, need)}${explainCaveats(facts, need.vm)}`),
     ...explainOverrideRisks(facts, plan),
   ];
@@ -87,8 +88,10 @@ function offerRemoval(
   introduction: readonly string[],
   recovery?: ServerRecoveryPlan,
 ): ReplacementOffer {
-  // The operator retires the volumes that an override leaves behind.
-  const overridden = server.removable.filter(({ vm }) => recovery?.overridden.some((need) => need.vm === vm) === true);
+  const earlier = listOverriddenVolumes(facts, server);
+  const overridden = server.removable.filter(
+    (each) => earlier.includes(each) || recovery?.overridden.some(({ vm }) => vm === each.vm) === true,
+  );
   const member = findLostMember(facts, server);
   const memberBlocker = member && findMemberBlocker(member, facts.member);
   const replaced = memberBlocker === undefined ? member?.volume : undefined;
@@ -101,8 +104,9 @@ function offerRemoval(
   ];
   const overriddenUids = overridden.flatMap(({ claim }) => claim?.metadata.uid ?? []);
   return confirmPlan(facts, server, explains, {
+    // The operator may retire the volumes that an override leaves behind.
     retiredUids: [...listUnreleased(server).map(({ uid }) => uid), ...overriddenUids],
-    doubtUids: listDoubts(facts, server).map(({ uid }) => uid),
+    doubtUids: [...listDoubts(facts, server).map(({ uid }) => uid), ...overriddenUids],
     memberClaimUid: replaced?.claim?.metadata.uid,
     recovery: recovery?.consent,
   });
@@ -148,7 +152,8 @@ function explainCopy(facts: ServerFacts, server: OldServer, vm: ProtectedVmView)
     return `is stopped. Its volumes on ${other} are checked once ${facts.name} is off, before anything is deleted`;
   }
   if (decideReplicaDeletion(facts, vm).tag === "permitted") {
-    return `has a current copy on ${other}`;
+    const isOverridden = listOverriddenVolumes(facts, server).some((each) => each.vm === vm);
+    return isOverridden ? `runs on ${other} by an override` : `has a current copy on ${other}`;
   }
   return `has no volume on ${facts.name}, so its copy on ${other} is not checked`;
 }

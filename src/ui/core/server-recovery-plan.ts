@@ -93,9 +93,10 @@ function explainQuorum(
 ): readonly string[] {
   const { name, loss } = facts;
   if (waiting !== undefined) {
-    const problem = waiting.witness.problem ?? waiting.problem;
+    const { problem } = waiting.witness;
+    const cause = problem === undefined ? `for ${name}.` : `(${problem}). Fix that instead, if you can.`;
     return [
-      `The pair store on ${waiting.node} waits${problem === undefined ? "" : ` (${problem})`}. Fix that instead, if you can.`,
+      `The pair store on ${waiting.node} waits ${cause}`,
       `OVERRIDE: ${explainForceSole(waiting.node, name).join(" ")}`,
     ];
   }
@@ -113,11 +114,11 @@ function explainQuorum(
   ];
 }
 
-/** A replica that does not run repeats its last report, so this says no more than that. */
+/** A replica that does not run repeats its last report. It may have missed commits since then. */
 function explainCopyAge({ nowMs }: ServerFacts, { node, content }: VmNeed): string {
   const { time } = content ?? {};
   const age = time === undefined ? "of Unknown age" : `${formatAge(nowMs - Date.parse(time))} old`;
-  return `Its copy on ${node} was last reported as ${formatContent(content)}, ${age}.`;
+  return `Its copy on ${node} was last reported as ${formatContent(content && { ...content, hasAllCommits: false })}, ${age}.`;
 }
 
 const needsCheck = (facts: ServerFacts, { vm }: VmNeed): boolean =>
@@ -136,16 +137,28 @@ export function explainNeed(facts: ServerFacts, { overridden }: ServerRecoveryPl
       : "";
     // The age of a copy that has the end of a stop is only that of the stop.
     const isCurrent = tag === "nothing" && doubt === "" && needsCheck(facts, need);
-    return `${head} ${isCurrent ? `Its copy on ${need.node} is checked before anything is deleted.` : explainCopyAge(facts, need)}${doubt}`;
+    return isCurrent
+      ? `${head} Its copy on ${need.node} is checked before anything is deleted.`
+      : `${head} ${explainCopyAge(facts, need)}${doubt}`;
   }
-  return `${head} ${explainCopyAge(facts, need)} ${explainOverride(facts, need)}`;
+  return `${head} ${explainCopyAge(facts, need)} ${explainOverride(facts, need)}${explainNewerPoint(need)}`;
 }
 
 function explainOverride(facts: ServerFacts, { vm, node, content }: VmNeed): string {
   const isCertain = findVmState(vm) === "Down" && findQuorumCondition(facts, vm, node)?.status === "True";
   const lost = content?.time === undefined ? "writes that it lacks" : "later writes";
   const override = isCertain ? "An OVERRIDE" : "Unless the quorum lets it start there, an OVERRIDE";
-  return `${override} boots it from that copy, and all ${lost} are LOST.`;
+  return `${override} starts it from that copy, and all ${lost} are LOST.`;
+}
+
+/** A primary that ran alone has continued to send recovery points. */
+function explainNewerPoint({ vm: { metadata, status }, content }: VmNeed): string {
+  const [point] = status?.disasterRecovery?.points ?? [];
+  const time = content?.time;
+  return point === undefined || Date.parse(point.at) <= Date.parse(time ?? "")
+    ? ""
+    : ` Its vault has a ${time === undefined ? "" : "NEWER "}copy, as of ${point.at}: kubectl twinrun restore ` +
+        `${metadata.name} ${point.number} -n ${metadata.namespace ?? ""} returns to that afterwards.`;
 }
 
 export const explainOverrideRisks = (
@@ -157,4 +170,15 @@ export const explainOverrideRisks = (
     : [
         "A copy whose server has lost power too may also lack some earlier writes.",
         `If ${name} still runs a VM, the result is SPLIT BRAIN: clients see two VMs, and the writes of one are lost.`,
+        ...explainOtherSites(overridden),
       ];
+
+/** Only the replica that sends recovery points learns of a failover to another site, and that may be the lost one. */
+function explainOtherSites(needs: readonly VmNeed[]): readonly string[] {
+  const names = needs.flatMap(({ vm }) => (vm.spec?.disasterRecovery === undefined ? [] : formatObjectName(vm)));
+  return names.length === 0
+    ? []
+    : [
+        `If one of these was started at another site, it runs twice at least until it reaches its vault: ${names.join(", ")}.`,
+      ];
+}

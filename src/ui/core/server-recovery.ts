@@ -155,8 +155,9 @@ function decideOverride(facts: ServerFacts, need: VmNeed, context: VmContext): P
   const { shown, who, why, at } = context;
   const [name, request] = [formatObjectName(vm), `override ${shown.uid}`];
   const { annotations = {} } = vm.metadata;
-  const progress = wait(`starting ${name} on ${node}${formatStall(vm)}`);
   const isApplied = parseOverrideRequest(annotations[LAST_OVERRIDE_ANNOTATION])?.at === at;
+  // Until then the status advises the override that is being made.
+  const progress = wait(`starting ${name} on ${node}${isApplied ? formatStall(vm) : ""}`);
   if (isApplied || annotations[requestAnnotations.forceOwner] !== undefined) {
     return progress;
   }

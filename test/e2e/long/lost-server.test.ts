@@ -11,12 +11,13 @@ import { REMOVAL_ANNOTATION } from "../../../src/ui/api/volume-removal.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
-import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
 const guest = { name: "web", kind: "busybox", address: "10.77.0.71" } as const;
 const stopped = { name: "ledger", kind: "busybox", address: "10.77.0.72", graceSeconds: 120 } as const;
+const networks = ["management", "replication"] as const;
 const PAGE = "replace-server.md";
 const lostNode = (step: number): readonly string[] => readStep("../troubleshooting/server-failed.md", step);
 const replacement = (step: number): readonly string[] => readStep(PAGE, step, "Replace a server");
@@ -69,12 +70,14 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
       await twinrun(platform, "switchover", guest.name, "--to", "node-a", "--namespace", tenantNamespace);
       await platform.waitUntilReady(guest.name);
       const client = await ClusterWitness.watch(platform, guest);
-      await platform.lab.powerOff("node-b");
+      // The standby retains its outdated state, unlike one that loses power.
+      networks.forEach((network) => platform.lab.cutLink("node-a", network, "node-b"));
+      await platform.waitForProtectedVm(guest.name, (vm) => !isReady(vm));
       // These replies prove that node-a has continued alone, so node-b cannot take over by itself.
       await client.waitForReplies();
       await client.stop();
       await destroyServer("node-a");
-      await platform.lab.powerOn("node-b");
+      networks.forEach((network) => platform.lab.restoreLink("node-a", network, "node-b"));
       await kubectl(platform, "wait", "node/node-a", "--for=condition=Ready=Unknown", "--timeout=3m");
       // The state is Unknown only until the last report of node-a has expired.
       await waitUntil("node-b reports its content, and the VM is down", async () =>
