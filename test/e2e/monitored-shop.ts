@@ -172,8 +172,7 @@ export function checkOrders({ beforeMs, duringMs, afterMs }: OrderTimes): readon
   return [
     { description: "the slow disk delays the customer", isMet: duringMs > Math.max(SLO_MS, 2 * beforeMs), observed },
     {
-      description:
-        "the advised move removes two thirds of the extra latency, and an order meets the SLO again",
+      description: "the advised move removes two thirds of the extra latency, and an order meets the SLO again",
       isMet: afterMs < Math.min(SLO_MS, beforeMs + (duringMs - beforeMs) / 3),
       observed,
     },
