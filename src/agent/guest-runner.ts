@@ -472,6 +472,7 @@ export class GuestRunner {
         break;
       case "linkSuspected":
         this.#options.listener.linkSuspected();
+        this.setHealth(this.#uplinks); // The engine waits for this, also if nothing has changed.
         break;
       case "groupCutNews":
         this.#options.listener.groupCutUpdated(this.#guest, message.news);

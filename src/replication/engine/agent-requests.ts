@@ -130,6 +130,7 @@ export class AgentRequests {
 
   #setUplinkHealth({ isImpaired, isCutOff = false }: Extract<AgentMessage, { tag: "health" }>): void {
     this.#isNodeImpaired = isImpaired;
+    this.#parts.areUplinksChecked = true;
     this.#parts.cutOffGuard.isCutOff = isCutOff;
     this.updateHealth();
   }

@@ -105,9 +105,15 @@ test("a primary whose kernel cannot send on the links continues", () =>
 
 test("a primary that loses its uplink together with the links yields, wherever the agent is between two checks", () =>
   runWithClients({ failover: defaultFailover }, async (scenario) => {
-    const { lab } = scenario;
+    const { lab, cluster } = scenario;
     for (let round = 0; round < 5; round += 1) {
       const winner = await findWinner(scenario, (primary) => {
+        if (round === 0) {
+          // As on a busy host.
+          const pid = present(cluster.agents[primary].pid, "an agent");
+          process.kill(pid, "SIGSTOP");
+          setTimeout(() => process.kill(pid, "SIGCONT"), 200);
+        }
         lab.pullCable("guest", primary);
         LINKS.forEach((link) => lab.cutLink(link, primary));
       });
