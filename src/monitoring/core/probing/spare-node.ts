@@ -8,12 +8,7 @@ import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import { findNodeBlocker } from "../../../cluster/core/objects/node-eligibility.ts";
 import { prepareRuleCheck } from "../../../cluster/core/pair/placement.ts";
 import { readObject } from "../../../lib/json-merge.ts";
-
-export type SpareNode = {
-  readonly node: string;
-  /** The nodes that the placement names now, in its order. */
-  readonly placement: readonly string[];
-};
+import type { SpareNode } from "../slowdown/monitoring-round.ts";
 
 export type SpareFacts = {
   readonly protectedVm: Pick<ProtectedVm, "spec">;

@@ -3,7 +3,6 @@ import type { MonitoringSpec } from "../../../api/monitoring.ts";
 import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
 import type { NodeStats, SideStats } from "../../api/node-stats.ts";
 import type { ProbeResults, ProbeSample } from "../../api/prober-protocol.ts";
-import type { SpareNode } from "../probing/spare-node.ts";
 
 export const ROUND_MS = 5_000;
 
@@ -24,6 +23,13 @@ export type Probed = {
   /** Round trips to the node that runs the guest; empty where they cannot be measured. */
   readonly pathMs: readonly number[];
   readonly own?: ProbeResults["own"];
+};
+
+/** A node to which an edit of `spec.placement.nodes` could move a replica. */
+export type SpareNode = {
+  readonly node: string;
+  /** The nodes that the placement names now, in its order. */
+  readonly placement: readonly string[];
 };
 
 export type MonitoringRound = {
