@@ -9,3 +9,6 @@ export function parseShortVolume(growth = ""): { readonly node: string; readonly
   const [cause, node] = /^the volume on (\S+) has space for [^:]*/.exec(growth) ?? [];
   return cause === undefined || node === undefined ? undefined : { node, cause };
 }
+
+/** True if `cause`, from {@link parseShortVolume}, is about a disk of this size. It may still be about an earlier request. */
+export const isShortageFor = (cause: string, bytes: number): boolean => cause.endsWith(` ${formatSize(bytes)}`);

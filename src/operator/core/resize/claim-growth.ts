@@ -15,7 +15,7 @@ import { readPath } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { formatSize } from "../../../lib/size.ts";
 import type { DiskSize } from "../../../replication/core/assignment.ts";
-import { parseShortVolume } from "../../../replication/core/short-volume.ts";
+import { isShortageFor, parseShortVolume } from "../../../replication/core/short-volume.ts";
 import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import type { PairReport } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -237,8 +237,7 @@ function planDisk(disk: Disk, requested: number): DiskPlan {
 /** Reports a full file system, where no larger claim helps. The engines retain the size, and grow the disk once there is space. */
 function findFullFileSystem({ claims, sizedClaims, shortage }: Disk, requested: number): DiskPlan | undefined {
   const isUnsizedShort = claims.some((claim) => claim.side.node === shortage?.node && !sizedClaims.includes(claim));
-  // The report may still be about an earlier request.
-  return isUnsizedShort && shortage?.cause.endsWith(` ${formatSize(requested)}`) === true
+  return shortage !== undefined && isUnsizedShort && isShortageFor(shortage.cause, requested)
     ? { isReady: true, problem: `${shortage.cause}: free space on that node's file system, or request less` }
     : undefined;
 }
