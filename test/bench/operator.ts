@@ -6,13 +6,13 @@ import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { Agent, get } from "node:https";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { customResources } from "../../src/api/custom-resources.ts";
+import { findFreePort } from "../fixtures/free-port.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { Reflector } from "../../src/platform/kube/reflector.ts";
@@ -512,13 +512,4 @@ async function issueCertificate(plane: ControlPlane): Promise<TlsFiles> {
     ...[join(checkout, "src/main/pki.ts"), "--dir", directory, "--quorum", "operator"],
   ]);
   return JSON.parse(stdout.split("\n")[0] ?? "") as TlsFiles;
-}
-
-async function findFreePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, "close");
-  return port;
 }
