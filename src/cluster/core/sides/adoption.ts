@@ -31,7 +31,7 @@ import { type Action, deleteInstance, type Observed, planInstanceEnd } from "../
 import { findOwnerSide } from "../guest/power-view.ts";
 import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/replica-template.ts";
-import { decideIdleStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
+import { decideIdleStrategy } from "../guest/run-strategy.ts";
 import { collapseSpec } from "../objects/spec-expansion.ts";
 import { RESIZED_ANNOTATION } from "../guest/resized-spec.ts";
 import type { VmSpec } from "../../../api/kube-types.ts";
@@ -276,7 +276,7 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
 export function planStoppedRelease(virtualMachine: VirtualMachine): Action | undefined {
   const original = parseJsonObject(virtualMachine.metadata.annotations?.[ORIGINAL_ANNOTATION]);
   const annotations = { [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(original), runStrategy: "Halted" }) };
-  return restartsAutomatically(original)
+  return autoStarts(asObject(original))
     ? patchVirtualMachine(virtualMachine, { metadata: { annotations } })
     : undefined;
 }

@@ -28,7 +28,7 @@ import {
   isReserved,
   planVmRestore,
 } from "../../../cluster/core/sides/adoption.ts";
-import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
+import { isFinal, isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../../cluster/core/guest/lost-pair.ts";
 import { wasDeleting, wasStalled } from "../../../cluster/core/guest/recorded-state.ts";
@@ -38,6 +38,7 @@ import {
   type Action,
   deleteInstance,
   type Observed,
+  planInstanceEnd,
   type PlannedEvent,
 } from "../../../cluster/core/guest/plan-types.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -361,14 +362,27 @@ function planStopped(
   }
   const last = findLastOwner(view);
   if (view.isNew || last === own.node) {
-    const halt = readPower(view).state === "Off" ? vm && planStoppedRelease(vm) : undefined;
-    return halt === undefined ? planPairDeletion(view) : remove([halt], "the VirtualMachine is released as Halted");
+    const release = readPower(view).state === "Off" ? vm && planReleaseAsStopped(observed, own, vm) : undefined;
+    return release ?? planPairDeletion(view);
   }
   // The VM ran on without the side that stays, so deleting the other side's volumes would lose what it wrote.
   const message =
     `the VM was stopped on ${last ?? "the other node"}, whose disks may be newer than those of its VirtualMachine: ` +
     `run kubectl twinrun start to move it back, or ${ANNOTATE} to discard them`;
   return mayDiscard(observed) ? planDiscard(observed, view) : handBack(own.node, message);
+}
+
+/** Keeps the VirtualMachine from booting, and removes the ended VMI of its disk check. Undefined once both are done. */
+function planReleaseAsStopped({ guest }: Observed, { vmi }: PairSide, vm: VirtualMachine): DeletionStep | undefined {
+  const halt = planStoppedRelease(vm);
+  if (halt !== undefined) {
+    return remove([halt], "the VirtualMachine is released as Halted");
+  }
+  // With another strategy KubeVirt would create the next VMI.
+  const isLeftOver =
+    vmi !== undefined && isFinal(vmi) && !isUnmanagedVmi(vmi, guest) && vm.spec?.runStrategy === "Manual";
+  const actions = isLeftOver ? planInstanceEnd(vmi, "the VM is stopped") : [];
+  return actions.length === 0 ? undefined : remove(actions, "deleting the stopped VM's last VMI");
 }
 
 /** True during a stop or restart. Released now, a VM that is being stopped would boot, and one in a restart would stay off. */
