@@ -106,13 +106,14 @@ async function compareCosts(
     return round(readCpuMs(harness) - beforeMs);
   };
   const idle = during(() => sleep(bench.durationMs(20)));
+  // In steps, because two clusters on one host need longer for all VMs than a single wait may take.
+  const grow = during(async (harness) => {
+    for (let reached = 0; reached < count; reached += idleCount) {
+      await harness.grow(Math.min(reached + idleCount, count), sample);
+    }
+  });
   return [
-    await compare(
-      "CPU time until all are Ready",
-      "ms",
-      1,
-      during((harness) => harness.grow(count, sample)),
-    ),
+    await compare("CPU time until all are Ready", "ms", 1, grow),
     await compare("CPU time in 20 idle seconds", "ms", 5, idle),
     await compare("resident memory", "MiB", 1, ({ operator }) => Promise.resolve(readMebibytes(operator.pid, "VmRSS"))),
     await compare("CPU time of a restart", "ms", 5, async (harness) => {
