@@ -1,5 +1,5 @@
 /** The leader's rounds with fake probers and agents; prober-controller.test.ts has their pods. */
-import { afterEach, expect, test } from "@jest/globals";
+import { afterEach, expect, jest, test } from "@jest/globals";
 import { setImmediate as settle } from "node:timers/promises";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeMonitoring } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
@@ -43,6 +43,15 @@ test("a guest is probed from its standby's node, with one request per round for 
     standby: { node: { node: "node-b" }, volumes: { "ua-data": "data-on-node-b" } },
   });
   expect(world.read()).toMatchObject({ probes: [{ name: "shop", state: "Met", latencyMs: 20 }] });
+});
+
+test("a round without a slowdown does not search the nodes for a spare", async () => {
+  await start({});
+  const listNodes = jest.spyOn(world.nodes, "values");
+  await world.advance(10);
+  expect(listNodes).not.toHaveBeenCalled();
+  world.rounds.get("shop/web")?.findSpare?.();
+  expect(listNodes).toHaveBeenCalledTimes(1);
 });
 
 test("a paused guest costs nothing", async () => {

@@ -199,7 +199,7 @@ export class MonitoringLoop {
       standby,
       dependencies: Object.fromEntries(newest),
       findService,
-      spare: this.#findSpare(protectedVm),
+      findSpare: () => this.#findSpare(protectedVm),
     };
     const { shouldPublish, events } = this.#findings.step(responses, protectedVm.spec);
     for (const event of events) {

@@ -28,7 +28,7 @@ export type GuestResponses = {
   readonly dependencies: MonitoringRound["dependencies"];
   readonly findService: (name: string) => ServiceAddress;
   readonly changes: readonly string[];
-  readonly spare?: MonitoringRound["spare"];
+  readonly findSpare?: MonitoringRound["findSpare"];
 };
 
 /** Maximum length of a problem message in the status. */
@@ -57,7 +57,7 @@ export function filterAssigned(response: unknown, assignment: ProbeAssignment): 
 }
 
 export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
-  const { guest, response, dependencies, findService, changes, spare } = responses;
+  const { guest, response, dependencies, findService, changes, findSpare } = responses;
   const { namespace, name, mode, spec, isInSync, hasDurableCommits } = guest;
   const problems = listServices(guest).flatMap((service) => {
     const found = findService(service);
@@ -74,7 +74,7 @@ export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
     standby: encodeMeasured(guest, guest.standby, responses.standby),
     isInSync,
     hasDurableCommits,
-    spare,
+    findSpare,
     dependencies,
     serviceProblems: Object.fromEntries(problems),
     changes,

@@ -272,7 +272,10 @@ describe("the remedy", () => {
 
   const withSpare = (options: Options = {}, node = "node-c"): Options => ({
     ...options,
-    alter: (round) => ({ ...(options.alter?.(round) ?? round), spare: { node, placement: ["node-a", "node-b"] } }),
+    alter: (round) => ({
+      ...(options.alter?.(round) ?? round),
+      findSpare: () => ({ node, placement: ["node-a", "node-b"] }),
+    }),
   });
   const formatMove = (nodes: string): string =>
     `kubectl patch pvm orders -n shop --type merge -p '{"spec":{"placement":{"nodes":[${nodes}]}}}'`;

@@ -48,8 +48,8 @@ export type MonitoringRound = {
   readonly isInSync: boolean;
   /** True if responses wait until the standby has synced the guest's flushes. */
   readonly hasDurableCommits?: boolean;
-  /** Where a replica could move to. */
-  readonly spare?: SpareNode | undefined;
+  /** Finds where a replica could move to. That examines every node, and only the remedy of a slow disk needs it. */
+  readonly findSpare?: (() => SpareNode | undefined) | undefined;
   /** The newest findings for the ProtectedVMs of `dependsOn`, by their names; absent for one that is missing or has no probes. */
   readonly dependencies: Readonly<Record<string, MonitoringStatus | undefined>>;
   /** The reason that a Service of `dependsOn` is not probed, by its name. */

@@ -34,7 +34,8 @@ const COMMAND_LENGTH_MAX = 512;
 
 /** The VM waits for the disks of both replicas, so the slowdown ends only when neither is on the slow one. */
 function offerMove(share: LayerShare, round: MonitoringRound, role: "primary" | "standby"): Remedy {
-  const { name, namespace, spare } = round;
+  const { name, namespace } = round;
+  const spare = round.findSpare?.();
   const fix = `Repair the storage of ${formatShareSubject(share, round)}, or move that replica to`;
   const slowNode = round[role]?.node.node ?? "";
   const nodes = spare?.placement.map((node) => (node === slowNode ? spare.node : node));
