@@ -114,7 +114,7 @@ function explainQuorum(
   ];
 }
 
-/** A replica that does not run repeats its last report. It may have missed commits since then. */
+/** An operator of 0.4.0 passes on `hasAllCommits` from an outdated report, and the plugin is upgraded before the operator. */
 function explainCopyAge({ nowMs }: ServerFacts, { node, content }: VmNeed): string {
   const { time } = content ?? {};
   const age = time === undefined ? "of Unknown age" : `${formatAge(nowMs - Date.parse(time))} old`;

@@ -1,7 +1,8 @@
 /** What the status of a ProtectedVM shows of its replicas: the content of their volumes, and the primary's IP addresses. */
+import { isTrue } from "../../../api/conditions.ts";
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import type { ReplicaContent } from "../../../api/replica-content.ts";
-import { isCold, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { isCold, type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import { findRunningSide, isSideDown } from "../../../cluster/core/guest/power-view.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { listReplicaChoices } from "../../../cluster/core/sides/replica-choice.ts";
@@ -39,11 +40,25 @@ function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
   return { state, ...omitUndefined({ message, hasAllCommits, isDisputed, generation }), volumes };
 }
 
-/** Drops `hasAllCommits` if the VM runs alone or the side is down: its last report does not show later commits. */
+/**
+ * True if the VM may have made commits that the side's report does not know of. An agent without an engine repeats the last content.
+ * An agent that cannot reach the API server leaves its report behind, although its node stays Ready.
+ */
+function mayHaveMissedCommits(view: PairView, side: PairSide): boolean {
+  const [own, owner] = [side.report, peerOf(view, side).report];
+  if (own?.role !== "standby" || isSideDown(side)) {
+    return true;
+  }
+  if (owner === undefined || isTrue(owner.conditions, "InSync")) {
+    return false;
+  }
+  return findRunningSide(view) !== undefined || Date.parse(own.reportedAt) <= Date.parse(owner.reportedAt);
+}
+
+/** The plugin and the console show `hasAllCommits` as it is in the status, so an outdated one is dropped here. */
 function readContent(view: PairView, side: PairSide): ReplicaContent | undefined {
   const content = side.report?.content;
-  const isRunningAlone = findRunningSide(view) !== undefined && !view.isInSync;
-  if (content === undefined || !(isRunningAlone || isSideDown(side))) {
+  if (content?.hasAllCommits !== true || !mayHaveMissedCommits(view, side)) {
     return content;
   }
   const { state, volumes } = content;
