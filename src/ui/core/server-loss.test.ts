@@ -1,0 +1,234 @@
+/** The rules that permit an override, or the removal of a lost server. test/scenario/lost-server.test.ts runs them with the operator. */
+import { describe, expect, test } from "@jest/globals";
+import { NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
+import { type Json, mergeJson } from "../../lib/json-merge.ts";
+import { known } from "../../lib/known.ts";
+import { type ServerFacts, viewOldServer } from "./server-checks.ts";
+import { planServerRecovery, type ServerRecoveryPlan } from "./server-recovery-plan.ts";
+
+const NOW_MS = Date.parse("2026-01-01T12:00:00Z");
+const ago = (seconds: number): string => new Date(NOW_MS - 1_000 * seconds).toISOString();
+const ready = (status: string, seconds = 100): Json => ({
+  conditions: [{ type: "Ready", status, lastTransitionTime: ago(seconds) }],
+});
+const runState = (reason: string, ...others: readonly Json[]): Json => ({
+  conditions: [{ type: "Ready", status: "False" }, { type: "Running", status: "False", reason }, ...others],
+});
+const CONTENT = { state: "Consistent", time: ago(600), volumes: [] };
+
+/** Each object is a merge patch. Without any, node-a is lost, after it ran web alone, and node-b has an older copy. */
+type Changes = Partial<Record<"lost" | "survivor" | "status" | "notes" | "store" | "facts", Json>> & {
+  readonly content?: Json | null;
+  /** The VM has a former volume on node-a, but no replica. */
+  readonly hasLeft?: boolean;
+};
+
+function buildPair({ lost = {}, survivor = {}, notes = {}, hasLeft = false }: Changes): Json {
+  const report = { term: 1, primaryNode: "node-a", conditions: [], content: CONTENT };
+  const nodes = [hasLeft ? "node-c" : "node-a", "node-b"];
+  const stored = { first: "node-a", machine: {}, owner: hasLeft ? { node: "node-b", term: 1 } : undefined, ...notes };
+  const sides = [
+    mergeJson({ ...report, node: nodes[0], role: "primary", state: "alone", reportedAt: ago(200) }, lost),
+    mergeJson({ ...report, node: "node-b", role: "standby", state: "waiting", reportedAt: ago(1) }, survivor),
+  ];
+  return {
+    metadata: { name: "guest", annotations: { [NOTES_ANNOTATION]: JSON.stringify(stored) } },
+    spec: { power: { cycle: 1 }, sides: nodes.map((node) => ({ node, vmi: { namespace: "shop", name: node } })) },
+    status: { sides },
+  };
+}
+
+function buildFacts(changes: Changes): ServerFacts {
+  const { content = {}, status = {}, store, facts } = changes;
+  const replicas = [
+    { node: "node-a", content: { ...CONTENT, hasAllCommits: true } },
+    mergeJson({ node: "node-b", content: CONTENT }, { content }),
+  ];
+  const vm = {
+    metadata: { namespace: "shop", name: "web", uid: "web" },
+    spec: {},
+    status: mergeJson({ guest: "guest", replicas, ...runState("Down") }, status),
+  };
+  const usualStore = { node: "node-b", peerNode: "node-a", standing: "Waiting", isPeerConnected: false, witness: {} };
+  return {
+    name: "node-a",
+    nodes: [
+      { metadata: { name: "node-a" }, status: ready("Unknown") },
+      { metadata: { name: "node-b" }, status: ready("True") },
+    ],
+    agents: [buildAgent("node-c", "True"), buildAgent("node-b", "True")],
+    vms: [vm],
+    pairs: [buildPair(changes)],
+    machines: [],
+    claims: [],
+    volumes: [],
+    nowMs: NOW_MS,
+    loss: { reason: "fire", store: store && known({ ...usualStore, ...store }) },
+    ...facts,
+  } as unknown as ServerFacts;
+}
+
+const buildAgent = (nodeName: string, status: string): Json => ({
+  metadata: {},
+  spec: { nodeName },
+  status: ready(status),
+});
+
+function plan(changes: Changes): ServerRecoveryPlan {
+  const facts = buildFacts(changes);
+  const removable = facts.vms.map(
+    (vm) =>
+      ({
+        vm,
+        volume: { apiVersion: "v1", kind: "PersistentVolume", metadata: { name: "pv" } },
+        claim: undefined,
+        use: "generated",
+      }) as const,
+  );
+  const result = planServerRecovery(facts, { ...viewOldServer(facts), vms: facts.vms, removable }, "fire");
+  if (result.tag === "refused") {
+    throw new Error(result.message);
+  }
+  return result;
+}
+
+const OWNS = { role: "primary", term: 2, primaryNode: "node-b" };
+const RUNS = { survivor: { ...OWNS, state: "alone" }, status: runState("Running") };
+const PAUSED = { ...RUNS, survivor: { ...OWNS, state: "arbitrating" } };
+const RECORD_LOST = {
+  conditions: [
+    { type: "InSync", status: "False" },
+    { type: "QuorumReachable", status: "False", reason: "RecordLost", message: "lost" },
+  ],
+};
+const ENDED = { role: "ended", state: "ended" };
+const CLEAN = { ...ENDED, content: { isCleanStop: true } };
+const STOPPED_ALONE = { lost: ENDED, survivor: ENDED, status: runState("Stopped") };
+/** An agent of an earlier release cannot check the volumes of a stopped VM. */
+const UNCHECKABLE = { ...STOPPED_ALONE, lost: CLEAN, survivor: CLEAN, content: CLEAN.content };
+const STOPPED = { ...UNCHECKABLE, survivor: { ...CLEAN, checksVolumes: true } };
+const STARTING = { ...STOPPED_ALONE, status: { ...runState("Stopped"), power: { phase: "Starting" } } };
+const MIGRATES = { liveProtection: { phase: "Memory" } };
+const checked = (state: string): Json => ({
+  volumeCheck: { cycle: 1, state, request: { node: "node-b", at: ago(1) } },
+});
+
+describe("the need of a VM is", () => {
+  const cases: Readonly<Record<string, Readonly<Record<string, Changes>>>> = {
+    nothing: {
+      "it runs on the other node": RUNS,
+      "it was stopped in sync": STOPPED,
+    },
+    quorum: {
+      "its primary may have been superseded": PAUSED,
+      "its primary has diverged": { ...RUNS, survivor: { ...OWNS, state: "diverged" } },
+      "the other replica is the owner, and has not booted": { survivor: { ...OWNS, state: "coldWaiting" } },
+      "the standby has all commits": { content: { hasAllCommits: true } },
+      "the standby asks the quorum": { survivor: { state: "asking" } },
+      "the standby activates": { survivor: { state: "activating" } },
+      "it is starting after a stop in sync": { ...STARTING, content: CLEAN.content },
+    },
+    "quorum, after a start": { "its stop was in sync, but no check can show that": UNCHECKABLE },
+    override: {
+      "the standby was behind": {},
+      "the standby has only an earlier clean stop": { content: CLEAN.content },
+      "the standby has not reported": { survivor: { node: "node-c" } },
+      "the quorum has lost its record": { content: { hasAllCommits: true }, survivor: RECORD_LOST },
+      "it is starting after a stop without its standby": STARTING,
+    },
+    "override, after a start": {
+      "it was stopped without its standby": STOPPED_ALONE,
+      "only the standby has a clean stop": { ...STOPPED_ALONE, survivor: CLEAN, content: CLEAN.content },
+    },
+    unknown: {
+      "its state is not reported": { status: runState("NotReported") },
+      "the other node has no ready agent": {
+        facts: { agents: [buildAgent("node-b", "False"), buildAgent("node-c", "True")] },
+      },
+      "the other copy is not reported": { content: null },
+      "no copy is reported": { status: { replicas: null } },
+    },
+    blocked: {
+      "the other copy is Empty": { content: { state: "Empty" } },
+      "a check has found the other copy Empty": { ...STOPPED, notes: checked("Empty") },
+      "the other replica has lost its claim": {
+        ...STOPPED,
+        notes: { claims: { "node-b": { "firmware.state": "gone" } } },
+      },
+      "the replicas conflict": { survivor: { conflict: "node-a is behind" } },
+      "it is being migrated": { status: MIGRATES },
+      "it runs, but is being migrated": { ...RUNS, status: { ...RUNS.status, ...MIGRATES } },
+      "it has no replica on the lost server": { hasLeft: true },
+      "the other node is down, and its last report is that it runs": { ...RUNS, facts: { nodes: [] } },
+      "it was started at another site": {
+        status: runState("Down", { type: "RecoveryPointFresh", reason: "Superseded" }),
+      },
+    },
+  };
+
+  test.each(
+    Object.entries(cases).flatMap(([need, each]) =>
+      Object.entries(each).map(([when, changes]) => ({ need, when, changes })),
+    ),
+  )("$need if $when", ({ need, changes }) => {
+    const { needs, overridden, consent } = plan(changes);
+    expect(needs.map(({ tag, needsStart }) => `${tag}${needsStart ? ", after a start" : ""}`)).toEqual([need]);
+    const isOverride = need.startsWith("override");
+    const copy = isOverride ? { id: expect.any(String), time: CONTENT.time } : undefined;
+    const vm = { uid: "web", node: "node-b", starts: need.endsWith("start"), copy };
+    expect(consent).toEqual({
+      why: "fire",
+      vms: isOverride || need.startsWith("quorum") ? [vm] : [],
+      removesServer: need !== "blocked" && need !== "unknown",
+      requested: [],
+    });
+    expect(overridden).toEqual(isOverride ? needs : []);
+  });
+});
+
+test("one VM that cannot be recovered keeps the server", () => {
+  const [web] = buildFacts({}).vms;
+  const other = { ...web, metadata: { namespace: "shop", name: "db" }, status: runState("Down") };
+  const { needs, consent } = plan({ facts: { vms: [web, other] } });
+  expect([needs.map(({ tag }) => tag), consent.removesServer]).toEqual([["override", "blocked"], false]);
+});
+
+test.each<[string, Changes, number]>([
+  ["runs", RUNS, 0],
+  ["is paused", PAUSED, 1],
+  ["is stopped", STOPPED, 1],
+])("the override of a pair store may cost the writes of a VM unless it runs: %s", (_, changes, count) => {
+  const { consent, overridden } = plan({ ...changes, store: {} });
+  expect([consent.soleNode, overridden.length]).toEqual(["node-b", count]);
+});
+
+test("a pair store that does not wait is not overridden", () => {
+  const { consent, overridden } = plan({ ...STOPPED, store: { standing: "Sole" } });
+  expect([consent.soleNode, overridden]).toEqual([undefined, []]);
+});
+
+const failedAgo = (seconds: number, status = "Unknown"): Json => ({
+  nodes: [{ metadata: { name: "node-a" }, status: ready(status, seconds) }],
+});
+
+test.each<[string, Changes]>([
+  ["node-a is Ready", { facts: failedAgo(100, "True") }],
+  ["the agent on node-a still reports", { lost: { reportedAt: ago(75) } }],
+  ["still connected to the pair store on node-b", { store: { isPeerConnected: true } }],
+  ["still connected to the replica of shop/web", { survivor: { links: [{ alive: false }, { alive: true }] } }],
+  ["because no operator runs", { facts: { loss: { outage: "no operator runs" } } }],
+  ["waits, but not for node-a", { store: { peerNode: "node-c" } }],
+])("there is no plan: %s", (message, changes) => {
+  expect(() => plan(changes)).toThrow(message);
+});
+
+test.each<[string, Changes]>([
+  ["a report that is too old", { lost: { reportedAt: ago(76) } }],
+  ["a report from before the failure", { lost: { reportedAt: ago(30) }, facts: failedAgo(30) }],
+  ["a recent report of a Node that was deleted", { lost: { reportedAt: ago(30) }, facts: { nodes: [] } }],
+  ["a pair store of other servers", { store: { peerNode: "node-c", standing: "Paired", isPeerConnected: true } }],
+  ["a link that is down", { survivor: { links: [{ alive: false }] } }],
+  ["a link to a third server", { hasLeft: true, survivor: { links: [{ alive: true }] } }],
+])("%s is no sign of life", (_, changes) => {
+  expect(plan(changes).tag).toBe("possible");
+});
