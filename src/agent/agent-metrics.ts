@@ -16,7 +16,7 @@ import type { EngineEnded } from "./engine-process.ts";
 import type { GuestListener } from "./guest-runner-options.ts";
 import type { PeerLinkStatus } from "./node-heartbeat.ts";
 import { readUsage } from "../platform/linux/linux-process.ts";
-import type { UplinkStatus } from "./uplinks.ts";
+import type { UplinkStatus } from "../platform/linux/uplinks.ts";
 
 const ROLES = ["starting", "primary", "standby", "fenced"] as const;
 const OUTPUT_MODES = ["open", "held", "closed", "leased"] as const;

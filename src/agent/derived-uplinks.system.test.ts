@@ -133,7 +133,8 @@ test("a tap on the host may return only to a new bridge without VLANs, and a del
 
 test("a lost carrier counts as a local failure only if the port is disabled, or no other port has one", async () => {
   const script = `
-    const { isFailureLocal, isPathUp } = await import(${JSON.stringify(new URL("net-interfaces.ts", import.meta.url).href)});
+    const { isPathUp } = await import(${JSON.stringify(new URL("../platform/linux/uplinks.ts", import.meta.url).href)});
+    const { isFailureLocal } = await import(${JSON.stringify(new URL("net-interfaces.ts", import.meta.url).href)});
     console.log("{}");
     process.stdin.on("data", () => console.log(JSON.stringify([isPathUp(["office"]), isFailureLocal([["direct"]])])));`;
   const peer = startInNamespaces("sh", "-c", "echo {}; exec cat");

@@ -17,13 +17,12 @@ import {
 import {
   type Attachment,
   identifyPorts,
-  isPathUp,
   listAttachments,
   observePorts,
   openHostInterfaces,
   readBridge,
 } from "./net-interfaces.ts";
-import type { GuestUplinks } from "./uplinks.ts";
+import { type GuestUplinks, isPathUp } from "../platform/linux/uplinks.ts";
 
 type Derived = {
   readonly pid: number | undefined;
@@ -76,8 +75,9 @@ export class DerivedUplinks {
     );
   }
 
-  listPaths(guest: string): readonly UplinkPath[] | undefined {
-    return this.#guests.get(guest)?.uplinks.flatMap(({ paths }) => paths);
+  /** Lists the paths of each uplink. */
+  listPaths(guest: string): readonly (readonly UplinkPath[])[] {
+    return this.#guests.get(guest)?.uplinks.map(({ paths }) => paths) ?? [];
   }
 
   #update(guest: string, pid: number | undefined, { isDue, host }: { isDue: boolean; host: ReadInterface }): void {

@@ -233,6 +233,17 @@ test("the uplinks' health is sent in a form that an engine of 0.3.0 reads too", 
   ]);
 });
 
+test("each engine learns where to read the uplinks, also while they work", async () => {
+  const runner = await startRunner();
+  const sources = { configured: [], derived: [[["br0", "eno1"]]] };
+  runner.setHealth("up", sources);
+  await sendFromEngine({ tag: "report", report: buildReport({ role: "primary", state: "protected" }) });
+  await until("it has reported", () => runner.readStatus().report);
+  runner.restartEngine(buildAssignment({ peerNode: "host-c" }));
+  await until("another engine runs", () => listReceived("health")[1]);
+  expect(listReceived("health")).toMatchObject([{ sources }, { sources }]);
+});
+
 test("a primary's engine is replaced in order, and the next one knows that the node is cut off", async () => {
   const runner = await startRunner();
   runner.setHealth("down");

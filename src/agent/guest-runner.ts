@@ -11,6 +11,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { nodeRecordPathOf, volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { UplinkSources } from "../lib/uplink-sources.ts";
 import { hasShareChanged } from "./core/link-shares.ts";
 import type { PeerRoleReport } from "./core/rejoin.ts";
 import { isIdleStandby, isInTransientState } from "./core/side-status-writes.ts";
@@ -70,6 +71,7 @@ export class GuestRunner {
   readonly #supervisor: EngineSupervisor;
   readonly #siteFailover: SiteFailover;
   #uplinks: UplinkHealth = "up";
+  #uplinkSources: UplinkSources | undefined;
   /** The link share last sent to the engine. */
   #linkShare: number | undefined;
   #quorum: readonly Endpoint[];
@@ -195,9 +197,10 @@ export class GuestRunner {
     }
   }
 
-  setHealth(uplinks: UplinkHealth): void {
+  setHealth(uplinks: UplinkHealth, sources = this.#uplinkSources): void {
     this.#uplinks = uplinks;
-    this.#send({ tag: "health", isImpaired: uplinks !== "up", isCutOff: uplinks === "down" });
+    this.#uplinkSources = sources;
+    this.#send({ tag: "health", isImpaired: uplinks !== "up", isCutOff: uplinks === "down", sources });
   }
 
   /** Sets the engine's bandwidth limit; undefined means unlimited. */
@@ -440,7 +443,7 @@ export class GuestRunner {
     if (this.#isReleasing) {
       engine.send({ tag: "release" });
     }
-    if (this.#uplinks !== "up") {
+    if (this.#uplinks !== "up" || this.#uplinkSources !== undefined) {
       this.setHealth(this.#uplinks);
     }
     if (this.#linkShare !== undefined) {
@@ -472,7 +475,6 @@ export class GuestRunner {
         break;
       case "linkSuspected":
         this.#options.listener.linkSuspected();
-        this.setHealth(this.#uplinks); // The engine waits for this, also if nothing has changed.
         break;
       case "groupCutNews":
         this.#options.listener.groupCutUpdated(this.#guest, message.news);

@@ -6,7 +6,7 @@ import type { CourierReport } from "../replication/core/journal/recovery-spec.ts
 import type { GuestTraffic } from "./link-meter.ts";
 import type { SideSnapshots } from "../api/snapshot-schemas.ts";
 import type { TrialResult } from "./trial-checker.ts";
-import type { GuestUplinks } from "./uplinks.ts";
+import type { GuestUplinks } from "../platform/linux/uplinks.ts";
 import type { LivenessFailure } from "../api/liveness-probe.ts";
 
 export type Supervision =

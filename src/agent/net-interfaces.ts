@@ -1,5 +1,6 @@
 /** Network interfaces as sysfs shows them: those of this host, and those through which a QEMU is attached to it. */
 import { existsSync, readdirSync, readFileSync, readlinkSync, statfsSync } from "node:fs";
+import { isPathUp } from "../platform/linux/uplinks.ts";
 import type { Bridge, ObservedPort } from "./core/port-watch.ts";
 import { type NetInterface, POD_PORT, type ReadInterface, type UplinkPath } from "./core/uplink-derivation.ts";
 
@@ -67,10 +68,6 @@ export function openHostInterfaces(): ReadInterface {
     return known.get(name);
   };
 }
-
-/** Reads `operstate`, because a read of `carrier` waits for the lock of all network configuration. */
-export const isPathUp = (path: UplinkPath): boolean =>
-  path.every((name) => ["up", "unknown"].includes(readText(`${HOST}/${name}/operstate`)));
 
 /**
  * True if the cause of these paths' failure is at this host: it has disabled or removed them, as in a shutdown, or none of its

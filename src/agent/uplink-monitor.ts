@@ -6,6 +6,8 @@
  */
 import { isTrue } from "../api/conditions.ts";
 import { LOST_PORT_PREFIX } from "../api/fault.ts";
+import { isSameJson } from "../lib/json-merge.ts";
+import type { UplinkSources } from "../lib/uplink-sources.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { isUsableForPeer, needsUplinkHandOver } from "./core/uplink-hand-over.ts";
@@ -16,7 +18,7 @@ import type { GuestRunner } from "./guest-runner.ts";
 import { isFailureLocal } from "./net-interfaces.ts";
 import type { NodeHeartbeats } from "./node-heartbeat.ts";
 import { repairPort } from "./port-repair.ts";
-import { type GuestUplinks, readUplinks, type UplinkStatus } from "./uplinks.ts";
+import { type GuestUplinks, readUplinks, type UplinkStatus } from "../platform/linux/uplinks.ts";
 
 export type UplinkMonitorOptions = {
   readonly node: string;
@@ -37,7 +39,7 @@ type WatchedGuest = {
   /** Undefined until its uplinks are known. */
   seen?: GuestUplinks;
   /** As last sent to the runner. */
-  health?: UplinkHealth;
+  sent?: { readonly health: UplinkHealth; readonly sources: UplinkSources };
   watch: UplinkWatch;
   isUp: boolean;
   /** When `isUp` last changed. */
@@ -72,7 +74,7 @@ export class UplinkMonitor {
     this.#timer = setInterval(() => this.#check(), CHECK_MS);
   }
 
-  /** Checks at once, for an engine that is about to act on the state of its uplinks. */
+  /** Checks at once, for an engine that is about to lose its links. It reads the uplinks itself, but sees no lost port. */
   refresh(): void {
     if (monotonicMs() - this.#checkedAtMs >= FRESH_MS) {
       this.#check();
@@ -126,12 +128,10 @@ export class UplinkMonitor {
       this.#guests.set(runner, watched);
       if (seen !== undefined) {
         all.push(...seen.uplinks);
-        const paths = isDerived ? this.#derived.listPaths(guest) : undefined;
-        updateHealth(
-          runner,
-          watched,
-          evaluateUplinks(seen.uplinks, () => isFailureLocal(paths ?? configured.map(({ name }) => [name]))),
-        );
+        updateHealth(runner, watched, seen, {
+          configured: configured.map(({ name }) => name),
+          derived: isDerived ? this.#derived.listPaths(guest) : [],
+        });
         this.#record(runner, watched, seen, nowMs);
         this.#handOverIfNeeded(runner, watched, nowMs);
         this.#repairIfDue(runner, watched, { network, nowMs });
@@ -217,9 +217,13 @@ function mergeUplinks(
   return watched && { uplinks: [...watched.uplinks, ...ports], problem: watched.problem };
 }
 
-function updateHealth(runner: GuestRunner, watched: WatchedGuest, health: UplinkHealth): void {
-  if (health !== (watched.health ?? "up")) {
-    watched.health = health;
-    runner.setHealth(health);
+function updateHealth(runner: GuestRunner, watched: WatchedGuest, seen: GuestUplinks, sources: UplinkSources): void {
+  const { configured, derived } = sources;
+  const health = evaluateUplinks(seen.uplinks, () =>
+    isFailureLocal([...configured.map((name) => [name]), ...derived.flat()]),
+  );
+  if (!isSameJson({ health, sources }, watched.sent)) {
+    watched.sent = { health, sources };
+    runner.setHealth(health, sources);
   }
 }

@@ -11,8 +11,8 @@
  * In a partition the primary must still reach the quorum first. From the last heartbeat that reached the standby, on a LAN:
  *
  *    50 ms   the primary sends the next one
- *   100 ms   both replicas try a new connection, and have their agents check the uplinks
- *   120 ms   the heartbeat has waited for `probeMs`, so the primary asks the quorum
+ *   100 ms   both replicas try a new connection, and have their agents check the VM's ports
+ *   120 ms   the heartbeat has waited for `probeMs`, so the primary reads its uplinks, and asks the quorum
  *   120 ms   at the earliest, the standby closes the links
  *   150 ms   the standby asks, after its grace period (timing.ts)
  *

@@ -1,4 +1,6 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
+import type { UplinkSources } from "../../lib/uplink-sources.ts";
+import { isAnyUplinkDown } from "../../platform/linux/uplinks.ts";
 import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest } from "../core/assignment.ts";
 import { mayServeResync } from "../core/dispute.ts";
 import { findOverrideRefusal } from "../core/override-refusal.ts";
@@ -25,6 +27,7 @@ export class AgentRequests {
   #isDetaching = false;
   #isStopPending = false;
   #isNodeImpaired = false;
+  #uplinkSources: UplinkSources | undefined;
 
   constructor(parts: EngineParts, lifecycle: GuestLifecycle, engine: EngineControl) {
     this.#parts = parts;
@@ -128,9 +131,9 @@ export class AgentRequests {
     this.#parts.post({ tag: "guestFailed" });
   }
 
-  #setUplinkHealth({ isImpaired, isCutOff = false }: Extract<AgentMessage, { tag: "health" }>): void {
+  #setUplinkHealth({ isImpaired, isCutOff = false, sources }: Extract<AgentMessage, { tag: "health" }>): void {
     this.#isNodeImpaired = isImpaired;
-    this.#parts.areUplinksChecked = true;
+    this.#uplinkSources = sources;
     this.#parts.cutOffGuard.isCutOff = isCutOff;
     this.updateHealth();
   }
@@ -277,9 +280,17 @@ export class AgentRequests {
     }
   }
 
+  /**
+   * Call it before a link is lost to host probes. They are faster than a busy agent, and a replica that has lost an uplink together
+   * with the links must yield. The result counts until the next update.
+   */
+  checkUplinks(): void {
+    this.updateHealth(this.#uplinkSources !== undefined && isAnyUplinkDown(this.#uplinkSources));
+  }
+
   /** Reports health changes to the state machine. A failed disk counts until it is marked as repaired. */
-  updateHealth(): void {
-    const isImpaired = this.#isNodeImpaired || this.#parts.disks.listFailed().length > 0;
+  updateHealth(isUplinkDown = false): void {
+    const isImpaired = isUplinkDown || this.#isNodeImpaired || this.#parts.disks.listFailed().length > 0;
     if (isImpaired !== this.#parts.side.isImpaired) {
       this.#parts.post({ tag: "healthChanged", isImpaired });
     }

@@ -1,5 +1,5 @@
-/** Tests of an engine that exits while its guest keeps running. QEMU, the quorum and the links are faked. */
-import { mkdtempSync, rmSync } from "node:fs";
+/** Tests of an engine that exits while its guest keeps running, or loses a link. QEMU, the quorum and the links are faked. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
@@ -12,9 +12,20 @@ import type { FoundGuest } from "../core/assignment.ts";
 import type { QuorumRecord } from "../core/quorum-record.ts";
 import { GenerationStore } from "./disks/generation-store.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { Engine } from "./engine.ts";
+import type { Engine } from "./engine.ts";
 import { AttachedGuest } from "./guest/attached-guest.ts";
-import { Links } from "./session/links.ts";
+import { Links, type LinksOptions } from "./session/links.ts";
+import { SideMachine } from "./side-machine.ts";
+
+let linksOptions: LinksOptions;
+jest.unstable_mockModule("./session/links.ts", () => ({
+  Links: class extends Links {
+    constructor(options: LinksOptions) {
+      super((linksOptions = options));
+    }
+  },
+}));
+const engineModule = await import("./engine.ts");
 
 let directory: string;
 let engine: Engine;
@@ -59,7 +70,7 @@ beforeEach(async () => {
     steps.push("QEMU is tidy");
   });
   const assignment = buildAssignment({ mode: "HighAvailability", peerNode: "b", firstPrimary: "a" });
-  engine = new Engine({
+  engine = new engineModule.Engine({
     config: {
       ...assignment,
       node: "a",
@@ -112,4 +123,22 @@ test.each(orders)("%s waits for the quorum, and proceeds when it is back, withou
   quorum.reachable = true;
   await jest.advanceTimersByTimeAsync(5_000);
   expect(steps).toContain("released");
+});
+
+// test/sim/host-probes.system.test.ts shows that this order decides who wins a partition.
+test.each([
+  { state: "1", expected: [] },
+  { state: "0", expected: [{ tag: "healthChanged", isImpaired: true }] },
+])("probes close a link with the uplink's state $state, although the agent is silent", async ({ state, expected }) => {
+  const uplink = join(directory, "uplink");
+  engine.receiveAgentMessage({ tag: "health", isImpaired: false, sources: { configured: [uplink], derived: [] } });
+  writeFileSync(uplink, state);
+  const post = jest.spyOn(SideMachine.prototype, "post");
+  const linkDown = { tag: "linkDown", link: "one", by: "unreachable" } as const;
+  linksOptions.onDown(linkDown.link, linkDown.by);
+  expect(post.mock.calls.flat()).toEqual([...expected, linkDown]);
+
+  writeFileSync(uplink, "1");
+  await jest.advanceTimersByTimeAsync(1_000);
+  expect(post.mock.contexts[0]).toMatchObject({ side: { isImpaired: false } });
 });

@@ -95,24 +95,30 @@ async function findWinner(scenario: Scenario, cut: (primary: PairHost) => void):
   return winner === primary ? "primary" : "standby";
 }
 
-test("a primary whose kernel cannot send on the links continues", () =>
+/** As on a busy host. The standby asks the quorum long before the agent continues. */
+function stallAgent({ cluster }: Scenario, host: PairHost): void {
+  const pid = present(cluster.agents[host].pid, "an agent");
+  process.kill(pid, "SIGSTOP");
+  setTimeout(() => process.kill(pid, "SIGCONT"), 600);
+}
+
+test("a primary whose kernel cannot send on the links continues, however slow its agent is", () =>
   runWithClients({ failover: defaultFailover }, async (scenario) => {
     const disable = LINKS.map((link) => `link set ${deviceName[link]} down`).join("\\n");
-    const cut = (primary: PairHost): unknown =>
+    const cut = (primary: PairHost): void => {
+      stallAgent(scenario, primary);
       scenario.lab.run(primary, ["sh", "-c", `printf '${disable}\\n' | ip -batch -`]);
+    };
     expect(await findWinner(scenario, cut)).toBe("primary");
   }));
 
 test("a primary that loses its uplink together with the links yields, wherever the agent is between two checks", () =>
   runWithClients({ failover: defaultFailover }, async (scenario) => {
-    const { lab, cluster } = scenario;
+    const { lab } = scenario;
     for (let round = 0; round < 5; round += 1) {
       const winner = await findWinner(scenario, (primary) => {
         if (round === 0) {
-          // As on a busy host.
-          const pid = present(cluster.agents[primary].pid, "an agent");
-          process.kill(pid, "SIGSTOP");
-          setTimeout(() => process.kill(pid, "SIGCONT"), 200);
+          stallAgent(scenario, primary);
         }
         lab.pullCable("guest", primary);
         LINKS.forEach((link) => lab.cutLink(link, primary));

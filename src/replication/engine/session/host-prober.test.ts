@@ -24,13 +24,11 @@ function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | und
   };
   const closedAtMs: number[] = [];
   const seen = { store: "shared" as StoreKind | undefined, confirmations: [] as string[], falseAlarms: [] as number[] };
-  const agent = { hasResponded: true };
   const prober: HostProber = new HostProber({
     time: { nowMs: () => clock.nowMs, after, afterReading: after },
     agentId: 2,
     role: () => role,
     readStore: () => seen.store,
-    areUplinksChecked: () => agent.hasResponded,
     confirm: (link, onResponse) => {
       const record = (what: string): unknown => link === "one" && seen.confirmations.push(`${what} at ${clock.nowMs}`);
       record("begun");
@@ -60,7 +58,7 @@ function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | und
     }
   };
   connect();
-  return { prober, closedAtMs, seen, agent, connect, pass, tick };
+  return { prober, closedAtMs, seen, connect, pass, tick };
 }
 
 const dead = (nowMs: number): TcpProgress => ({ sentBytes: 1 + nowMs, acknowledgedBytes: 0, silentMs: nowMs });
@@ -130,19 +128,6 @@ test("a new connection that this process tries late still gets its time", () => 
   prober.check(15, INTERVAL_MS);
   pass(INTERVAL_MS);
   expect(closedAtMs).toEqual([85, 85]);
-});
-
-test.each([
-  { role: "primary", expected: [] },
-  { role: "standby", expected: [expect.any(Number), expect.any(Number)] },
-] as const)("only a primary waits for its agent's check of the uplinks: $role", ({ role, expected }) => {
-  const { closedAtMs, agent, tick } = start(role, dead);
-  agent.hasResponded = false;
-  tick(4);
-  expect(closedAtMs).toEqual(expected);
-  agent.hasResponded = true;
-  tick(1);
-  expect(closedAtMs).toHaveLength(2);
 });
 
 test("a check that is late closes no link, and is repeated", () => {

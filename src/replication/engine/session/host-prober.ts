@@ -31,8 +31,6 @@ export type HostProberOptions = {
   readonly readProgress: (link: string) => TcpProgress | undefined;
   /** Tries a new connection on a link that is about to be closed. Returns a function that cancels the attempt. */
   readonly confirm: (link: string, onResponse: () => void) => () => void;
-  /** False while the agent's check of the uplinks, which a confirmation requests, is outstanding. */
-  readonly areUplinksChecked?: (() => boolean) | undefined;
   /** The link must be closed. */
   readonly onUnreachable: (link: string) => void;
   readonly onFalseAlarm?: ((probeMs: number) => void) | undefined;
@@ -133,10 +131,7 @@ export class HostProber {
     const leftByLink = [...this.#links].map(
       ([link, state]) => [link, this.#observe(link, state, probeMs, nowMs)] as const,
     );
-    // A primary that has lost an uplink must yield. If it did not know yet, the VM would continue where no client reaches it.
-    const awaitsAgent = this.#options.role() === "primary" && this.#options.areUplinksChecked?.() === false;
-    const due =
-      lateMs > LATE_MS || awaitsAgent ? [] : leftByLink.filter(([, leftMs]) => leftMs <= 0).map(([link]) => link);
+    const due = lateMs > LATE_MS ? [] : leftByLink.filter(([, leftMs]) => leftMs <= 0).map(([link]) => link);
     const pending = leftByLink.filter(([link]) => !due.includes(link));
     const inMs = Math.ceil(Math.min(...pending.map(([, leftMs]) => (leftMs > 0 ? leftMs : LATE_MS / 2))));
     if (inMs < nextInMs) {

@@ -24,7 +24,7 @@ import { HostProber, type HostProberOptions } from "./host-prober.ts";
 import { LinkChooser } from "./link-chooser.ts";
 import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 
-type ProbeOptions = Pick<HostProberOptions, "agentId" | "role" | "readStore" | "areUplinksChecked" | "onFalseAlarm"> & {
+type ProbeOptions = Pick<HostProberOptions, "agentId" | "role" | "readStore" | "onFalseAlarm"> & {
   /** Called shortly before host probes would close a link. */
   readonly onSuspected: () => void;
 };
