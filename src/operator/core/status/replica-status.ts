@@ -41,7 +41,7 @@ function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
 }
 
 /**
- * True if the VM may have made commits that the side's report does not know of. An agent without an engine repeats the last content.
+ * True if the VM may have made commits since the side's report was true. An agent without an engine repeats the last content.
  * An agent that cannot reach the API server leaves its report behind, although its node stays Ready.
  */
 function mayHaveMissedCommits(view: PairView, side: PairSide): boolean {
