@@ -1,10 +1,11 @@
-/** The rules that permit an override, or the removal of a lost server. test/scenario/lost-server.test.ts runs them with the operator. */
+/** What permits an override, or the removal of a lost server. test/scenario/lost-server.test.ts runs it with the operator. */
 import { describe, expect, test } from "@jest/globals";
 import { NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { known } from "../../lib/known.ts";
 import { type ServerFacts, viewOldServer } from "./server-checks.ts";
 import { planServerRecovery, type ServerRecoveryPlan } from "./server-recovery-plan.ts";
+import type { ServerVolume } from "./server-volumes.ts";
 
 const NOW_MS = Date.parse("2026-01-01T12:00:00Z");
 const ago = (seconds: number): string => new Date(NOW_MS - 1_000 * seconds).toISOString();
@@ -21,6 +22,8 @@ type Changes = Partial<Record<"lost" | "survivor" | "status" | "notes" | "store"
   readonly content?: Json | null;
   /** The VM has a former volume on node-a, but no replica. */
   readonly hasLeft?: boolean;
+  /** The disk of the VM's volume on node-a. */
+  readonly disk?: ServerVolume["disk"];
 };
 
 function buildPair({ lost = {}, survivor = {}, notes = {}, hasLeft = false }: Changes): Json {
@@ -76,15 +79,14 @@ const buildAgent = (nodeName: string, status: string): Json => ({
 
 function plan(changes: Changes): ServerRecoveryPlan {
   const facts = buildFacts(changes);
-  const removable = facts.vms.map(
-    (vm) =>
-      ({
-        vm,
-        volume: { apiVersion: "v1", kind: "PersistentVolume", metadata: { name: "pv" } },
-        claim: undefined,
-        use: "generated",
-      }) as const,
-  );
+  const volume = { apiVersion: "v1", kind: "PersistentVolume", metadata: { name: "pv" } };
+  const removable = facts.vms.map((vm): ServerVolume => ({
+    vm,
+    volume,
+    claim: undefined,
+    disk: changes.disk,
+    use: "generated",
+  }));
   const result = planServerRecovery(facts, { ...viewOldServer(facts), vms: facts.vms, removable }, "fire");
   if (result.tag === "refused") {
     throw new Error(result.message);
@@ -123,6 +125,10 @@ describe("the need of a VM is", () => {
       "its primary may have been superseded": PAUSED,
       "its primary has diverged": { ...RUNS, survivor: { ...OWNS, state: "diverged" } },
       "the other replica is the owner, and has not booted": { survivor: { ...OWNS, state: "coldWaiting" } },
+      "the owner's volumes are proven, but it has not booted": {
+        survivor: { ...OWNS, state: "coldWaiting" },
+        notes: checked("Consistent"),
+      },
       "the standby has all commits": { content: { hasAllCommits: true } },
       "the standby asks the quorum": { survivor: { state: "asking" } },
       "the standby activates": { survivor: { state: "activating" } },
@@ -154,6 +160,10 @@ describe("the need of a VM is", () => {
       "the other replica has lost its claim": {
         ...STOPPED,
         notes: { claims: { "node-b": { "firmware.state": "gone" } } },
+      },
+      "it was stopped in sync, and a claim on the lost server was attached since": {
+        ...STOPPED,
+        disk: { name: "data", claim: "data", isWritable: true, isNew: true } as ServerVolume["disk"],
       },
       "the replicas conflict": { survivor: { conflict: "node-a is behind" } },
       "it is being migrated": { status: MIGRATES },

@@ -90,6 +90,12 @@ test("the volume is marked for its removal with the server, and its claim is lef
   });
 });
 
+test("only the member's own pod is removed, and not a successor of it", () => {
+  expect(decide({ list, own: [buildPod(1, { namespace: "twinrun", uid: "old-pod" })] })?.actions).toEqual([
+    { tag: "remove", target: { kind: "pod", namespace: "twinrun", name: "twinrun-etcd-1-0" }, uid: "old-pod" },
+  ]);
+});
+
 test("the edit retains other variables, and fails on a StatefulSet that has changed", () => {
   const other = { name: "A", value: "existing" };
   const containers = [{ name: "etcd", env: [other, EXISTING] }];
@@ -104,6 +110,7 @@ test.each<[string, Partial<typeof usual>]>([
   ["whose claim is not the one of the plan", { shownUid: "other" }],
   ["of another namespace", { claim: { ...usual.claim, namespace: "shop" } }],
   ["whose claim only has a similar name", { claim: { ...usual.claim, name: "old-data-twinrun-etcd-1-0" } }],
+  ["whose claim is a copy of the member's", { claim: { ...usual.claim, name: "data-twinrun-etcd-1-0-copy" } }],
 ])("a member %s stays", (_, changes) => {
   expect(decide(changes)).toBeUndefined();
 });
@@ -112,6 +119,10 @@ test.each<[string, Partial<typeof usual>, object?]>([
   ["only 1 of the other 2 members run", { peer: { ...buildPod(2), status: ready(false) } }],
   ["only 1 of the other 2 members run", { peer: buildPod(2, {}, [], "quorum") }],
   ["only 1 of the other 2 members run", { isPeerNodeReady: false }],
+  [
+    "only 1 of the other 2 members run",
+    { isPeerNodeReady: false, own: [{ ...buildPod(1), spec: { nodeName: "node-0" } }] },
+  ],
   ["other members than those that run", { list: usual.list + line("a3", "extra", "https://b:2380") }],
   ["other members than those that run", { list: usual.list.replace("twinrun-etcd-2", "") }],
   ["other members than those that run", { list: usual.list.replace(/^.*\n/, "") }],
