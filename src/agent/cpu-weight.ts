@@ -8,9 +8,8 @@
 import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { findCpuGroups } from "../monitoring/agent/cpu-group.ts";
-import { readProcText } from "../platform/linux/linux-process.ts";
+import { parsePodUid, readProcText } from "../platform/linux/linux-process.ts";
 import type { Log } from "../platform/telemetry/log.ts";
-import { parsePodUid } from "./launch/node-pods.ts";
 
 /** By cgroup version. */
 const WEIGHTS = {

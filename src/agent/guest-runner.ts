@@ -253,8 +253,8 @@ export class GuestRunner {
   /** Applies changed settings to the running engine. */
   reconfigure(assignment: GuestAssignment): void {
     this.#assignment = assignment;
-    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims } = assignment;
-    this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims });
+    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims, cd } = assignment;
+    this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims, cd });
     this.#supervisor.reconcilePower();
     if (assignment.launcherPods?.length === 0 && isIdleStandby(this.#supervisor.report)) {
       this.#supply.fail(); // Its VMI was deleted; see launcher-pods.ts.

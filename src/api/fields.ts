@@ -74,6 +74,11 @@ export function atomicList<Item extends z.ZodType>(item: Item, lengths: Lengths)
   return bounded(item, lengths).meta({ "x-kubernetes-list-type": "atomic" });
 }
 
+/** An object that may become empty. Otherwise a server-side apply that removes its last field leaves null, which is rejected. */
+export function atomicStruct<Shape extends z.core.$ZodLooseShape>(shape: Shape): z.ZodObject<Shape> {
+  return struct(shape).meta({ "x-kubernetes-map-type": "atomic" });
+}
+
 /** A list of scalars, each at most once. */
 export function setOf<Item extends z.ZodType>(item: Item, lengths: Lengths): z.ZodArray<Item> {
   return bounded(item, lengths)

@@ -34,6 +34,7 @@ import {
   objectName,
   oneOf,
   atomicList,
+  atomicStruct,
   setOf,
   shortName,
   struct,
@@ -302,6 +303,14 @@ const statusSide = struct({
     }),
     { max: 8 },
   ).describe("The replication links, with the shortest of the last round trips in milliseconds."),
+  cd: atomicStruct({
+    claim: text(64).optional().describe("The UID of the claim whose image is in the drive; absent if that is empty."),
+    request: text(64).optional().describe("The UID of the claim that the message is about; absent for an ejection."),
+    message: text(1_024).optional().describe("Why the requested CD is not in the drive yet."),
+    isBlocked: z.boolean("true or false").optional().describe("Whether the change waits for a user."),
+  })
+    .optional()
+    .describe("The CD drive; absent unless the VM runs on this node and has one."),
   clientNetwork: struct({
     uplinks: atomicList(text(253), { max: 16 }).describe("The uplinks that the agent watches for the VM."),
     problem: text(1_024).optional().describe("Why the uplink of one of the VM's networks cannot be derived."),

@@ -113,6 +113,7 @@ export function planPair(
       })),
       diskSizes: spec.diskSizes,
       ...encodeClaims(notes, own.vmi.name),
+      ...encodeCd(notes, node),
       qemu: { tag: "pod", namespace: own.vmi.namespace, instance: own.vmi.name },
       launcherPods: readLauncherPods(notes, node),
       ...encodeAgentTasks(notes, node),
@@ -156,6 +157,13 @@ const encodeLinks = (own: LinkEnds, peer: LinkEnds): Link[] =>
 
 const encodeClaims = (notes: GuestNotes | undefined, vmi: string): Pick<GuestAssignment, "claims"> =>
   omitUndefined({ claims: notes?.blockClaims?.[vmi] });
+
+function encodeCd(notes: GuestNotes | undefined, node: string): Pick<GuestAssignment, "cd"> {
+  const note = notes?.cdDrive;
+  return note === undefined
+    ? {}
+    : { cd: { claim: note.claim, pod: note.pod?.node === node ? note.pod.uid : undefined } };
+}
 
 const encodePower = ({ power }: GuestPair["spec"]): Pick<GuestAssignment, "power"> =>
   power === undefined ? {} : { power: { state: power.state, cycle: power.cycle } };

@@ -91,6 +91,7 @@ function encodeActionable(side: SideStatus): string {
     [side.guestState, side.power?.state, side.power?.cycle, side.livenessFailure, side.resetsCount],
     side.tracking,
     side.clientNetwork,
+    side.cd,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
     courierKey(side),
     { ...side.snapshots, listedAt: undefined },

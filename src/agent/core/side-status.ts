@@ -89,6 +89,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     ...planFaults(view),
     ...planHardware(view),
     ...planClientNetwork(view),
+    ...planCd(view),
     ...planCourier(view, before),
     ...omitUndefined({ snapshots: view.snapshots }),
     ...planMigration(view, before),
@@ -140,6 +141,11 @@ function planMachine({ machine, pinnedDigest, report }: SideView): Pick<SideStat
 
 const planHardware = ({ hardwareFaults = [] }: SideView): Pick<SideStatus, "hardwareFaults"> =>
   hardwareFaults.length === 0 ? {} : { hardwareFaults: [...hardwareFaults] };
+
+const planCd = ({ report }: SideView): Pick<SideStatus, "cd"> =>
+  report?.cd === undefined
+    ? {}
+    : { cd: omitUndefined({ ...report.cd, message: report.cd.message?.slice(0, TEXT_MAX) }) };
 
 function planClientNetwork({ clientNetwork }: SideView): Pick<SideStatus, "clientNetwork"> {
   if (clientNetwork === undefined) {

@@ -2,7 +2,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
-import { findPodOf, parsePodUid } from "./node-pods.ts";
+import { parsePodUid } from "../../platform/linux/linux-process.ts";
+import { findPodOf } from "./node-pods.ts";
 
 const uid = "5a9fc181-957e-5c32-9e5a-2de5e9673531";
 const slice = `kubepods-burstable-pod${uid.replaceAll("-", "_")}.slice`;

@@ -7,6 +7,7 @@ import { basename } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   listProcesses,
+  parsePodUid,
   type ProcessIdentity,
   readIdentity,
   readLink,
@@ -84,12 +85,6 @@ export function findInstanceQemu(instance: PodName & PodSelector, findPod: FindP
   const domain = `${instance.namespace}_${instance.name}`;
   const pid = listProcesses().find((each) => isSelected(each) && readDomainName(each) === domain);
   return pid === undefined ? undefined : readIdentity(pid);
-}
-
-/** Finds the pod's uid in /proc/PID/cgroup: /…/podUID/CONTAINER with cgroupfs, /…-podUID.slice/… with systemd (_ for -). */
-export function parsePodUid(cgroups: string): string | undefined {
-  const match = /pod([0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12})(?:\.slice)?\//.exec(cgroups);
-  return match?.[1]?.replaceAll("_", "-");
 }
 
 function readPodUid(path: string): string | undefined {

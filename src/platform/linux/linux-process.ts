@@ -206,3 +206,9 @@ export function readLink(path: string): string | undefined {
     return undefined;
   }
 }
+
+/** Finds the pod's uid in /proc/PID/cgroup: /…/podUID/CONTAINER with cgroupfs, /…-podUID.slice/… with systemd (_ for -). */
+export function parsePodUid(cgroups: string): string | undefined {
+  const match = /pod([0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12})(?:\.slice)?\//.exec(cgroups);
+  return match?.[1]?.replaceAll("_", "-");
+}

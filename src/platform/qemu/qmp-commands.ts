@@ -53,6 +53,7 @@ export type BlockDevice = {
   readonly type: string;
   readonly removable: boolean;
   readonly locked: boolean;
+  readonly tray_open?: boolean;
   readonly "io-status"?: "ok" | "failed" | "nospace";
   readonly inserted?: BlockNode;
 };
@@ -180,6 +181,15 @@ export type QmpCommands = {
       readonly [option: string]: unknown;
     }[];
   }>;
+  readonly "blockdev-open-tray": Command<{ readonly id: string }>;
+  readonly "blockdev-close-tray": Command<{ readonly id: string }>;
+  readonly "blockdev-change-medium": Command<{
+    readonly id: string;
+    readonly filename: string;
+    readonly format: "raw";
+    readonly "read-only-mode": "read-only";
+  }>;
+  readonly eject: Command<{ readonly id: string }>;
   readonly "blockdev-del": Command<{ readonly "node-name": string }>;
   readonly "blockdev-mirror": Command<{
     readonly "job-id": string;

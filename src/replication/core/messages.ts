@@ -29,6 +29,7 @@
  *     |   (quorum grants handOver)                |
  *     | handOver {epoch} / guestDied / guestShutDown -> |
  */
+import { aCdId, CD_PART_BYTES } from "./cd-change.ts";
 import { aChangePosition, CHANGED_RUNS_MAX } from "./change-position.ts";
 import { aComparisonReason } from "./comparison-reason.ts";
 import { aDisputedRanges } from "./dispute.ts";
@@ -42,6 +43,7 @@ import {
   anObject,
   aNumber,
   aString,
+  aStringOf,
   aVariant,
   anEnum,
   optional,
@@ -137,6 +139,8 @@ export const aMessage = aVariant({
     engine: optional(aName),
     /** See provenance.ts. Peers of an older revision send none. */
     serial: optional(aPrimarySerial),
+    /** The standby responds only when it has this image; see cd-change.ts. */
+    cd: optional(aCdId),
   },
   welcome: {
     version: aNumber,
@@ -166,7 +170,8 @@ export const aMessage = aVariant({
     probeReason: optional(aName),
     agentId: optional(aNumber),
   },
-  syncBegin: { session: aName, ram: aBasis, disks: aBasis },
+  /** `cd` is in the drive for the whole session. */
+  syncBegin: { session: aName, ram: aBasis, disks: aBasis, cd: optional(aCdId) },
   ack: { session: aName, epoch: aNumber },
   /** The standby's disks are making progress, and the next acknowledgement is waiting for them. */
   flushing: { session: aName },
@@ -222,6 +227,14 @@ export const aMessage = aVariant({
     added: aList(aName, HINTS_PER_MESSAGE_MAX),
     removed: aList(aName, HINTS_PER_MESSAGE_MAX),
   },
+  /** The sender's CD images, and why it cannot store that of a claim; see replication/engine/cd/cd-exchange.ts. */
+  cdStored: {
+    images: aList(anObject({ id: aCdId, bytes: aNumber })),
+    problem: optional(anObject({ claim: aName, message: aString })),
+  },
+  cdWanted: { id: aCdId, offset: aNumber },
+  /** `data` is in base64. */
+  cdPart: { id: aCdId, offset: aNumber, data: aStringOf(4 * Math.ceil(CD_PART_BYTES / 3)) },
   /** The quorum granted the hand-over: the standby owns the guest from `term` on, at `epoch`. */
   handOver: { session: aName, epoch: aNumber, term: aNumber },
   /**

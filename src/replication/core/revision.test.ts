@@ -29,3 +29,12 @@ test("a standby without the load check is not sent its requests, and is not wait
   expect(assumeResponse({ tag: "checkLoad", session }, PROTOCOL_REVISION)).toBeUndefined();
   expect(assumeResponse({ tag: "resume", session }, 7)).toBeUndefined();
 });
+
+test("a standby that cannot insert the primary's CD sees a machine with another device", () => {
+  const withCd = { ...hello, cd: `claim.${"0".repeat(64)}` };
+  expect(downgradeMessage(withCd, 10)).toEqual({
+    ...hello,
+    shape: { ...shape, devices: [{ model: "inserted CD", count: 1 }] },
+  });
+  expect([downgradeMessage(hello, 10), downgradeMessage(withCd, 11)]).toEqual([hello, withCd]);
+});

@@ -220,8 +220,8 @@ export class AgentRequests {
   }
 
   #reconfigure(message: Extract<AgentMessage, { tag: "retuned" }>): void {
-    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims } = message;
-    const settings = { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims };
+    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims, cd } = message;
+    const settings = { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims, cd };
     this.#parts.config = { ...this.#parts.config, ...settings };
     this.#parts.recovery.configure(recovery);
     this.#parts.sessions.replication?.setContract(checkpoint);

@@ -121,6 +121,7 @@ export class GuestLifecycle {
   async attach(found: FoundGuest): Promise<FoundGuestState> {
     this.#parts.watch.reset();
     const state = await this.#parts.attached.attach(found);
+    await this.#parts.cd.attach();
     await this.#parts.volumeGuard.onAttached(state);
     if (this.#parts.guest !== undefined) {
       await this.#parts.network.attach(this.#parts.guest);
