@@ -1039,6 +1039,29 @@ spec:
                             - alive
                         x-kubernetes-list-type: atomic
                         description: The replication links, with the shortest of the last round trips in milliseconds.
+                      cd:
+                        description: The CD drive; absent unless the VM runs on this node and has one.
+                        type: object
+                        properties:
+                          claim:
+                            description: The UID of the claim whose image is in the drive; absent if that is empty.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                          request:
+                            description: The UID of the claim that the message is about; absent for an ejection.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                          message:
+                            description: Why the requested CD is not in the drive yet.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                          isBlocked:
+                            description: Whether the change waits for a user.
+                            type: boolean
+                        x-kubernetes-map-type: atomic
                       clientNetwork:
                         description: How clients reach the VM on this node; absent until the replica has a QEMU.
                         type: object

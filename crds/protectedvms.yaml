@@ -449,6 +449,25 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
+                    cdDrive:
+                      description: The drive whose CD changes while the VM runs. Adding or removing the drive itself needs
+                        a restart.
+                      type: object
+                      properties:
+                        claimName:
+                          description: "A PersistentVolumeClaim in the VM's namespace with the ISO to insert. Default: the
+                            drive is empty."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        state:
+                          description: "Absent removes the drive. Default: Present."
+                          type: string
+                          enum:
+                            - Present
+                            - Absent
+                      x-kubernetes-map-type: atomic
                     restartAt:
                       description: "When to restart the VM for the pending changes. Each value allows one restart, within
                         an hour of that time. Default: the changes wait until the VM is stopped or
@@ -459,9 +478,9 @@ spec:
                   x-kubernetes-validations:
                     - rule: "!has(self.instancetype) || (!has(self.cpus) && !has(self.memory))"
                       message: must not have cpus or memory together with instancetype, which sets both
-                  description: Overrides of the hardware in the template or VirtualMachine. Disks grow online. Other
-                    changes need one restart, and are rolled back if the VM does not start with
-                    them.
+                  description: Overrides of the hardware in the template or VirtualMachine. Disks grow and CDs change
+                    online. Other changes need one restart, and are rolled back if the VM does not
+                    start with them.
                 placement:
                   type: object
                   properties:
@@ -1945,7 +1964,7 @@ spec:
                         - RollingBack
                         - RolledBack
                         - Refused
-                      description: The progress of spec.hardware.
+                      description: The progress of spec.hardware. Growing also covers the change of a CD.
                     message:
                       description: What is pending or has failed; absent in the phase Applied.
                       type: string
@@ -2027,6 +2046,18 @@ spec:
                           - name
                           - network
                       x-kubernetes-list-type: atomic
+                    cdDrive:
+                      description: The drive whose CD changes while the VM runs; absent if the VM has none.
+                      type: object
+                      properties:
+                        claimName:
+                          description: The claim whose ISO is in the drive, or that a stopped VM gets after its start; absent
+                            if the drive is empty.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      x-kubernetes-map-type: atomic
                   required:
                     - phase
                     - cpus

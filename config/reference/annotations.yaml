@@ -282,6 +282,9 @@ Managed annotations:
     tsc-frequency:
       - NUMBER
       - On a VMI. The TSC frequency of the running VM in Hz, which overrides KubeVirt's value.
+    cd-drive:
+      - TEXT
+      - On a VMI. The hook adds the drive whose CD changes while the VM runs.
     mac-translation:
       - TEXT
       - On a VMI. For each interface on OVN, the MAC addresses of the VM, of its port, that it advertises, and of the other port.

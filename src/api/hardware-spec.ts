@@ -1,7 +1,18 @@
 /** Schemas for resizing a protected VM: `spec.hardware` and `status.hardware` of a ProtectedVM, and the disk sizes for agents. */
 import { z } from "zod";
 import { encodeSize, parseSize, SIZE_HINT } from "../lib/size.ts";
-import { atomicList, counter, integerInRange, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
+import {
+  atomicList,
+  atomicStruct,
+  counter,
+  integerInRange,
+  listByKey,
+  objectName,
+  oneOf,
+  struct,
+  text,
+  time,
+} from "./fields.ts";
 import { DEVICE_NAME_PATTERN, DISK_BYTES_MAX, NETWORK_PATTERN, VM_CPUS_MAX } from "./hardware-limits.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 
@@ -50,6 +61,13 @@ const nic = struct({
   state: state.describe("Absent removes the interface. Default: Present."),
 });
 
+const cdDrive = atomicStruct({
+  claimName: objectName()
+    .optional()
+    .describe("A PersistentVolumeClaim in the VM's namespace with the ISO to insert. Default: the drive is empty."),
+  state: state.describe("Absent removes the drive. Default: Present."),
+});
+
 export const hardwareSpec = withRule(
   struct({
     cpus: integerInRange(1, VM_CPUS_MAX).optional().describe("The number of virtual CPUs."),
@@ -57,6 +75,9 @@ export const hardwareSpec = withRule(
     instancetype: objectName().optional().describe("Another instance type of the same kind, for a VM that has one."),
     disks: listByKey(disk, "name", { max: 64 }).optional().describe("Disks to grow, add or detach."),
     interfaces: listByKey(nic, "name", { max: 32 }).optional().describe("Network interfaces to add, move or remove."),
+    cdDrive: cdDrive
+      .optional()
+      .describe("The drive whose CD changes while the VM runs. Adding or removing the drive itself needs a restart."),
     restartAt: time()
       .meta({ pattern: RFC_3339_TIME.source })
       .optional()
@@ -71,8 +92,8 @@ export const hardwareSpec = withRule(
   },
   ({ instancetype, cpus, memory }) => instancetype === undefined || (cpus === undefined && memory === undefined),
 ).describe(
-  "Overrides of the hardware in the template or VirtualMachine. Disks grow online. Other changes need one restart, and " +
-    "are rolled back if the VM does not start with them.",
+  "Overrides of the hardware in the template or VirtualMachine. Disks grow and CDs change online. Other changes need one " +
+    "restart, and are rolled back if the VM does not start with them.",
 );
 
 export const hardwareStatus = struct({
@@ -84,7 +105,7 @@ export const hardwareStatus = struct({
     "RollingBack",
     "RolledBack",
     "Refused",
-  ]).describe("The progress of spec.hardware."),
+  ]).describe("The progress of spec.hardware. Growing also covers the change of a CD."),
   message: text(2_048).optional().describe("What is pending or has failed; absent in the phase Applied."),
   cpus: counter().describe("The number of virtual CPUs."),
   memory: text(64).optional().describe("The VM's memory."),
@@ -114,6 +135,15 @@ export const hardwareStatus = struct({
   )
     .optional()
     .describe("The VM's network interfaces."),
+  cdDrive: atomicStruct({
+    claimName: objectName()
+      .optional()
+      .describe(
+        "The claim whose ISO is in the drive, or that a stopped VM gets after its start; absent if the drive is empty.",
+      ),
+  })
+    .optional()
+    .describe("The drive whose CD changes while the VM runs; absent if the VM has none."),
 }).describe("The hardware that the VM has now, and the progress of a change.");
 
 export const diskSizes = atomicList(

@@ -22,6 +22,8 @@ export const vmiAnnotations = {
   tscFrequency: "twinrun.dev/tsc-frequency",
   /** The replica's MAC addresses on OVN networks (mac-translation.ts). */
   macTranslation: "twinrun.dev/mac-translation",
+  /** Present if the hook adds the CD drive (cd-drive.ts). */
+  cdDrive: "twinrun.dev/cd-drive",
   /** The image of the hook, and so of the shim, that the VMI was created with. */
   hookImage: "twinrun.dev/hook-image",
   /** Written by the user. `all` allows the shim's speed-ups on an untested QEMU. A typo means `off`, and cannot prevent a start. */

@@ -12,8 +12,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { encodeOverrideRequest } from "../../src/api/requests.ts";
 import type { PeerIdentity } from "../../src/platform/net/peer-identity.ts";
 import { encodeProberPod, listDesiredProbers } from "../../src/monitoring/core/probing/prober-pod.ts";
+import type { GuestContext } from "../../src/cluster/core/pair/pair-spec.ts";
+import { planCdPod } from "../../src/operator/core/cd/cd-pod.ts";
 import { present } from "../../src/lib/assert.ts";
-import { mergeJson, readObjects } from "../../src/lib/json-merge.ts";
+import { mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
 import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
@@ -228,6 +230,7 @@ async function waitForPolicies(): Promise<void> {
   test("the API server finds nothing wrong with the expressions of the policies", async () => {
     for (const name of [
       "agent-reports",
+      "cd-pods",
       "crd-deletion",
       "guest-devices",
       "guest-marks",
@@ -617,6 +620,38 @@ async function waitForPolicies(): Promise<void> {
       const body = mergeJson(mergeJson(prober, { spec: { containers, volumes } }), pod);
       expectRefused(await send(operator, "POST", `${podsOf(open)}?dryRun=All`, { body }), byPolicy("prober-pods"));
     });
+
+    test.each(["Filesystem", "Block"] as const)(
+      "creates a pod that holds a CD's %s claim open, and does nothing else",
+      async (volumeMode) => {
+        const cdImage = readText(readObjects(prober, "spec", "containers")[0], "image");
+        const context = {
+          observed: { protectedVm: { metadata: { name: "web", uid: "uid-1" } }, settings: { cdImage }, launchers: [] },
+          source: { spec: {} },
+          identity: { guest: "web-1", namespace: restricted, name: "web" },
+        } as unknown as GuestContext;
+        const [action] = planCdPod(
+          context,
+          { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { name: "iso" }, spec: { volumeMode } },
+          "node-a",
+        ).actions;
+        const pod = mergeJson(readObject(action, "object"), { metadata: { namespace: null } });
+        const [container = {}] = readObjects(pod, "spec", "containers");
+        const create = (namespace: string, spec: Json): Promise<ApiResponse> =>
+          send(operator, "POST", `${podsOf(namespace)}?dryRun=All`, { body: mergeJson(pod, { spec }) });
+        expectSuccess(await create(restricted, {}));
+        for (const spec of [
+          { hostPID: true },
+          { automountServiceAccountToken: true },
+          { volumes: [{ name: "cd", persistentVolumeClaim: { claimName: "iso" } }] },
+          { volumes: [...readObjects(pod, "spec", "volumes"), { name: "more", secret: { secretName: "password" } }] },
+          { containers: [{ ...container, command: ["sh"] }] },
+          { containers: [{ ...container, image: "busybox" }] },
+        ]) {
+          expectRefused(await create(open, spec), byPolicy("cd-pods"));
+        }
+      },
+    );
 
     test("deletes probers, and no other pods", async () => {
       const unowned = mergeJson(prober, {

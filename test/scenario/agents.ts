@@ -35,6 +35,7 @@ import { Draft } from "../../src/replication/core/step.ts";
 import { planTiming } from "../../src/replication/core/timing.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { isAssigned, nameOf, readNotes, type SimulatedCluster } from "./cluster.ts";
+import { SimulatedCdDrives } from "./cd-drives.ts";
 import { SimulatedMachines } from "./machines.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
@@ -176,6 +177,7 @@ export class SimulatedAgents {
   readonly mute = new Set<string>();
   readonly snapshots: SimulatedSnapshots;
   readonly machines = new SimulatedMachines();
+  readonly cdDrives = new SimulatedCdDrives();
   readonly vault = new SimulatedVault();
   readonly migrators: SimulatedMigrators;
   readonly renewals: SimulatedRenewals;
@@ -1136,6 +1138,11 @@ export class SimulatedAgents {
       faults: side.faults,
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
+      cd: this.cdDrives.report(pair, {
+        vmi: side.role === "primary" && side.hasGuest ? this.#findVmi(pair, node) : undefined,
+        readRequests: () => pair.spec.sides.map((each) => assign(pair, each.node).assignment.cd),
+        listPods: () => this.#cluster.listKind("Pod"),
+      }),
       machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
       ...(this.engines === "current" && !this.migrators.outdated.has(node) ? { checksVolumes: true } : {}),
       ...this.#listHardware(node),

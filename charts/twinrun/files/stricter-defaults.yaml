@@ -213,3 +213,7 @@ guests.probeHosts:
   default: true
   earlier: false
   effect: clients wait for the whole detection timeout when a host or link fails
+guests.cdDrive:
+  since: 0.5.0
+  default: true
+  earlier: false

@@ -314,6 +314,7 @@ data:
       "detectWindowsDisks": false,
       "extendedStatus": true,
       "guests.allowNetworkLoss": false,
+      "guests.cdDrive": false,
       "guests.durableCommits": false,
       "guests.followRunStrategy": true,
       "guests.isolateNeededHosts": true,
@@ -2412,6 +2413,29 @@ spec:
                             - alive
                         x-kubernetes-list-type: atomic
                         description: The replication links, with the shortest of the last round trips in milliseconds.
+                      cd:
+                        description: The CD drive; absent unless the VM runs on this node and has one.
+                        type: object
+                        properties:
+                          claim:
+                            description: The UID of the claim whose image is in the drive; absent if that is empty.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                          request:
+                            description: The UID of the claim that the message is about; absent for an ejection.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                          message:
+                            description: Why the requested CD is not in the drive yet.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                          isBlocked:
+                            description: Whether the change waits for a user.
+                            type: boolean
+                        x-kubernetes-map-type: atomic
                       clientNetwork:
                         description: How clients reach the VM on this node; absent until the replica has a QEMU.
                         type: object
@@ -4036,6 +4060,25 @@ spec:
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
+                    cdDrive:
+                      description: The drive whose CD changes while the VM runs. Adding or removing the drive itself needs
+                        a restart.
+                      type: object
+                      properties:
+                        claimName:
+                          description: "A PersistentVolumeClaim in the VM's namespace with the ISO to insert. Default: the
+                            drive is empty."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        state:
+                          description: "Absent removes the drive. Default: Present."
+                          type: string
+                          enum:
+                            - Present
+                            - Absent
+                      x-kubernetes-map-type: atomic
                     restartAt:
                       description: "When to restart the VM for the pending changes. Each value allows one restart, within
                         an hour of that time. Default: the changes wait until the VM is stopped or
@@ -4046,9 +4089,9 @@ spec:
                   x-kubernetes-validations:
                     - rule: "!has(self.instancetype) || (!has(self.cpus) && !has(self.memory))"
                       message: must not have cpus or memory together with instancetype, which sets both
-                  description: Overrides of the hardware in the template or VirtualMachine. Disks grow online. Other
-                    changes need one restart, and are rolled back if the VM does not start with
-                    them.
+                  description: Overrides of the hardware in the template or VirtualMachine. Disks grow and CDs change
+                    online. Other changes need one restart, and are rolled back if the VM does not
+                    start with them.
                 placement:
                   type: object
                   properties:
@@ -5532,7 +5575,7 @@ spec:
                         - RollingBack
                         - RolledBack
                         - Refused
-                      description: The progress of spec.hardware.
+                      description: The progress of spec.hardware. Growing also covers the change of a CD.
                     message:
                       description: What is pending or has failed; absent in the phase Applied.
                       type: string
@@ -5614,6 +5657,18 @@ spec:
                           - name
                           - network
                       x-kubernetes-list-type: atomic
+                    cdDrive:
+                      description: The drive whose CD changes while the VM runs; absent if the VM has none.
+                      type: object
+                      properties:
+                        claimName:
+                          description: The claim whose ISO is in the drive, or that a stopped VM gets after its start; absent
+                            if the drive is empty.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      x-kubernetes-map-type: atomic
                   required:
                     - phase
                     - cpus

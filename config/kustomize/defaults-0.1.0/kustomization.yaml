@@ -40,6 +40,7 @@ patches:
             "detectWindowsDisks": false,
             "extendedStatus": false,
             "guests.allowNetworkLoss": true,
+            "guests.cdDrive": false,
             "guests.durableCommits": false,
             "guests.followRunStrategy": false,
             "guests.isolateNeededHosts": true,

@@ -48,6 +48,7 @@ patches:
             "detectWindowsDisks": false,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
+            "guests.cdDrive": false,
             "guests.durableCommits": false,
             "guests.followRunStrategy": false,
             "guests.isolateNeededHosts": true,

@@ -67,6 +67,7 @@ patches:
             "detectWindowsDisks": true,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
+            "guests.cdDrive": false,
             "guests.durableCommits": true,
             "guests.followRunStrategy": true,
             "guests.isolateNeededHosts": false,

@@ -27,6 +27,7 @@ patches:
           detectWindowsDisks
           extendedStatus
           guests.allowNetworkLoss
+          guests.cdDrive
           guests.durableCommits
           guests.followRunStrategy
           guests.isolateNeededHosts
@@ -68,6 +69,7 @@ patches:
             "detectWindowsDisks": true,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
+            "guests.cdDrive": true,
             "guests.durableCommits": true,
             "guests.followRunStrategy": true,
             "guests.isolateNeededHosts": false,
@@ -112,6 +114,236 @@ patches:
         path: /data/retained
         value: |
           {}
+  - target:
+      kind: ClusterRole
+      name: twinrun-operator
+    patch: |
+      - op: replace
+        path: /rules
+        value:
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - protectedvms
+            verbs:
+              - get
+              - list
+              - watch
+              - update
+              - patch
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - splitsitepairs
+              - drpolicies
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - protectedvms/status
+              - splitsitepairs/status
+              - drpolicies/status
+            verbs:
+              - update
+              - patch
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - protectedvms/finalizers
+            verbs:
+              - update
+          - apiGroups:
+              - kubevirt.io
+            resources:
+              - virtualmachineinstances
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - kubevirt.io
+            resources:
+              - kubevirts
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - ""
+            resources:
+              - pods
+              - namespaces
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - ""
+            resources:
+              - pods
+            verbs:
+              - create
+              - delete
+          - apiGroups:
+              - ""
+            resources:
+              - events
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - k8s.cni.cncf.io
+            resources:
+              - network-attachment-definitions
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - subresources.kubevirt.io
+            resources:
+              - expand-vm-spec
+            verbs:
+              - update
+          - apiGroups:
+              - kubevirt.io
+            resources:
+              - virtualmachines
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+          - apiGroups:
+              - subresources.kubevirt.io
+            resources:
+              - virtualmachineinstances/unfreeze
+              - virtualmachineinstances/pause
+              - virtualmachineinstances/unpause
+              - virtualmachineinstances/reset
+              - virtualmachines/restart
+            verbs:
+              - update
+          - apiGroups:
+              - subresources.kubevirt.io
+            resources:
+              - virtualmachineinstances/vnc
+              - virtualmachineinstances/console
+            verbs:
+              - get
+          - apiGroups:
+              - ""
+            resources:
+              - configmaps
+            resourceNames:
+              - extension-apiserver-authentication
+            verbs:
+              - get
+          - apiGroups:
+              - apiregistration.k8s.io
+            resources:
+              - apiservices
+            resourceNames:
+              - v1alpha1.subresources.twinrun.dev
+            verbs:
+              - get
+              - patch
+          - apiGroups:
+              - authorization.k8s.io
+            resources:
+              - subjectaccessreviews
+            verbs:
+              - create
+          - apiGroups:
+              - cdi.kubevirt.io
+            resources:
+              - datavolumes/source
+            verbs:
+              - create
+          - apiGroups:
+              - cdi.kubevirt.io
+            resources:
+              - datasources
+            verbs:
+              - get
+          - apiGroups:
+              - cdi.kubevirt.io
+            resources:
+              - datavolumes
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - ""
+            resources:
+              - persistentvolumeclaims
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - ""
+            resources:
+              - nodes
+              - persistentvolumes
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - storage.k8s.io
+            resources:
+              - storageclasses
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - events.k8s.io
+            resources:
+              - events
+            verbs:
+              - create
+              - patch
+          - apiGroups:
+              - certificates.k8s.io
+            resources:
+              - certificatesigningrequests
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - certificates.k8s.io
+            resources:
+              - certificatesigningrequests/approval
+              - certificatesigningrequests/status
+            verbs:
+              - update
+              - patch
+          - apiGroups:
+              - certificates.k8s.io
+            resources:
+              - signers
+            resourceNames:
+              - twinrun.dev/node
+            verbs:
+              - approve
+              - sign
   - target:
       kind: DaemonSet
       name: twinrun-agent
@@ -161,6 +393,7 @@ patches:
           detectWindowsDisks
           extendedStatus
           guests.allowNetworkLoss
+          guests.cdDrive
           guests.durableCommits
           guests.followRunStrategy
           guests.isolateNeededHosts
@@ -187,57 +420,65 @@ patches:
       - op: remove
         path: /spec/template/spec/initContainers
       - op: replace
-        path: /spec/template/spec/containers/0/env/3/value
-        value: "false"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/4/value
-        value: "true"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/5/value
-        value: "true"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/6/value
-        value: "false"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/7/value
-        value: "true"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/8/value
-        value: "true"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/9/value
-        value: "true"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/10/value
-        value: "true"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/12/value
-        value: |-
-          {
-            "agentPort": 7002,
-            "image": "docker.io/twinrun/twinrun:0.5.0",
-            "pullPolicy": "IfNotPresent",
-            "pullSecrets": [],
-            "resources": {
-              "limits": {
-                "cpu": "1",
-                "memory": "256Mi"
-              },
-              "requests": {
-                "cpu": "20m",
-                "memory": "96Mi"
+        path: /spec/template/spec/containers/0/env
+        value:
+          - name: POD_NAME
+            valueFrom:
+              fieldRef:
+                fieldPath: metadata.name
+          - name: POD_NAMESPACE
+            valueFrom:
+              fieldRef:
+                fieldPath: metadata.namespace
+          - name: TWINRUN_FOLLOW_RUN_STRATEGY
+            value: "true"
+          - name: TWINRUN_ISOLATE_NEEDED_HOSTS
+            value: "false"
+          - name: TWINRUN_RAISE_MEMORY_LIMITS
+            value: "true"
+          - name: TWINRUN_OMIT_READY_WHEN_STOPPED
+            value: "true"
+          - name: TWINRUN_LIMIT_SLOWDOWN
+            value: "false"
+          - name: TWINRUN_DURABLE_COMMITS
+            value: "true"
+          - name: TWINRUN_PROBE_HOSTS
+            value: "true"
+          - name: TWINRUN_CD_IMAGE
+            value: docker.io/twinrun/twinrun:0.5.0
+          - name: TWINRUN_MOVE_EITHER_REPLICA
+            value: "true"
+          - name: TWINRUN_UNIQUE_HOSTNAMES
+            value: "true"
+          - name: TWINRUN_GUARD_GIVE_BACK
+            value: "true"
+          - name: TWINRUN_PROBING
+            value: |-
+              {
+                "agentPort": 7002,
+                "image": "docker.io/twinrun/twinrun:0.5.0",
+                "pullPolicy": "IfNotPresent",
+                "pullSecrets": [],
+                "resources": {
+                  "limits": {
+                    "cpu": "1",
+                    "memory": "256Mi"
+                  },
+                  "requests": {
+                    "cpu": "20m",
+                    "memory": "96Mi"
+                  }
+                },
+                "securityContext": {
+                  "fsGroup": 65532,
+                  "runAsGroup": 65532,
+                  "runAsNonRoot": true,
+                  "runAsUser": 65532,
+                  "seccompProfile": {
+                    "type": "RuntimeDefault"
+                  }
+                }
               }
-            },
-            "securityContext": {
-              "fsGroup": 65532,
-              "runAsGroup": 65532,
-              "runAsNonRoot": true,
-              "runAsUser": 65532,
-              "seccompProfile": {
-                "type": "RuntimeDefault"
-              }
-            }
-          }
   - target:
       kind: Deployment
       name: twinrun-quorum
@@ -314,3 +555,16 @@ patches:
         path: /spec/matchConditions/0/expression
         value: oldObject != null && oldObject.metadata.name in ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev',
           'twinrun', '']
+  - target:
+      kind: ValidatingAdmissionPolicy
+      name: twinrun-prober-pods
+    patch: |
+      - op: replace
+        path: /spec/matchConditions
+        value:
+          - name: by-the-operator
+            expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+          - name: no-cd-pod
+            expression: "!request.name.startsWith('twinrun-cd-')"
+          - name: no-placeholder
+            expression: request.namespace != 'twinrun' || !request.name.startsWith('twinrun-reservation-')

@@ -2,6 +2,64 @@
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  name: twinrun-cd-pods
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups:
+          - ""
+        apiVersions:
+          - v1
+        resources:
+          - pods
+        operations:
+          - CREATE
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+    - name: a-cd-pod
+      expression: request.name.startsWith('twinrun-cd-')
+  variables:
+    - name: container
+      expression: object.spec.containers[0]
+  validations:
+    - expression: object.spec.containers.size() == 1 && !has(object.spec.initContainers) &&
+        variables.container.image == 'docker.io/twinrun/twinrun:0.5.0' &&
+        variables.container.?command.orValue([]) in [['sh', '-c', 'exec sleep infinity </volume/disk.img'],
+        ['sh', '-c', 'exec sleep infinity </dev/volume']] && variables.container.?env.orValue([]).all(each,
+        !each.name.matches('^(ENV|BASH_.*|PATH|LD_.*)$')) && !has(variables.container.envFrom) &&
+        !has(variables.container.lifecycle) && !has(variables.container.livenessProbe) &&
+        !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) &&
+        !has(variables.container.ports) && !has(variables.container.workingDir) &&
+        variables.container.terminationMessagePath == '/dev/termination-log'
+      message: a CD pod may only sleep, in the image docker.io/twinrun/twinrun:0.5.0; if a webhook rewrites images,
+        set the chart value image to the rewritten name
+      reason: Forbidden
+    - expression: "!object.spec.?automountServiceAccountToken.orValue(true) &&
+        object.spec.?volumes.orValue([]).all(each, each.?persistentVolumeClaim.?readOnly.orValue(false)) &&
+        variables.container.?volumeMounts.orValue([]).all(each, each.mountPath == '/volume')"
+      message: a CD pod must have no token, and no volumes except a read-only claim
+      reason: Forbidden
+    - expression: "!object.spec.?hostNetwork.orValue(false) && !object.spec.?hostPID.orValue(false) &&
+        !object.spec.?hostIPC.orValue(false) && object.spec.?securityContext.?runAsNonRoot.orValue(false) &&
+        variables.container.?securityContext.?runAsNonRoot.orValue(true) &&
+        !variables.container.?securityContext.?privileged.orValue(false) &&
+        !variables.container.?securityContext.?allowPrivilegeEscalation.orValue(true) &&
+        variables.container.?securityContext.?capabilities.?add.orValue([]).size() == 0"
+      message: a CD pod must have no privileges and no host access
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
   name: twinrun-adopted-vm-data-deletion
   labels:
     app.kubernetes.io/instance: twinrun
@@ -239,6 +297,22 @@ spec:
         to the loss of its disks. ' + 'End the protection with kubectl twinrun unprotect; or, to delete this '
         + request.kind.kind + ' anyway, label it twinrun.dev/allow-delete=true'"
       reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-cd-pods
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
+spec:
+  policyName: twinrun-cd-pods
+  validationActions:
+    - Deny
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -57,6 +57,24 @@ describe("network cards", () => {
   });
 });
 
+describe("the CD drive", () => {
+  const [DRIVE, withDrive] = ["ide-cd,bus=ide.5,id=twinrun-cd", { ...request, hasCdDrive: true } as const];
+  const machine = (type: string, devices = ""): string =>
+    domain(`<os><type machine='${type}'>hvm</type></os>`, devices);
+  const sata = (name: string): string => `<disk device='cdrom'><target dev='${name}' bus='sata'/></disk>`;
+
+  test("is added once, and only on request", () => {
+    const edited = edit(machine("pc-q35-10.0", sata("sde")), withDrive);
+    expect([edited.split(DRIVE).length - 1, edit(edited, withDrive)]).toEqual([1, edited]);
+    expect(edit(machine("q35"))).not.toContain(DRIVE);
+  });
+
+  test("is left out where QEMU would not start with it", () => {
+    expect(edit(machine("q35", sata("sdf")), withDrive)).not.toContain(DRIVE);
+    expect(edit(machine("pc-i440fx-10.0"), withDrive)).not.toContain(DRIVE);
+  });
+});
+
 describe("disks", () => {
   test.each([
     [

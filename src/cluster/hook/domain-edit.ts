@@ -15,6 +15,7 @@
  *   -chardev, -mon twinrun                       a second monitor, for the engine
  *   -global migration.send-configuration=off     the saved device state has no such section; both sides must agree
  *   -incoming defer, standby only                QEMU waits for the device state of a takeover
+ *   -device ide-cd, on request                   an empty CD drive, which the engine fills while the guest runs
  *   emulator, TWINRUN_QEMU_DIRECTORY             start-qemu.sh, without which KubeVirt's QEMU ignores LD_PRELOAD
  *   LD_PRELOAD, TWINRUN_SHIM, TWINRUN_OUTPUT     the shim, which buffers output until an engine releases it
  *   TWINRUN_SPEEDUPS, on request                 turns the shim's speed-ups off, or on for an untested QEMU
@@ -25,6 +26,7 @@
  *
  * TWINRUN_RUN_DIRECTORY is omitted on purpose: it marks the QEMUs that a local launcher may kill.
  */
+import { CD_DEVICE } from "../../api/cd-drive.ts";
 import { formatMacTranslations } from "../../api/mac-translation.ts";
 import { QMP_PATH_IN_POD, qemuDeviceOf, qemuEnvironment } from "../../api/vmi-contract.ts";
 import { Failure } from "../../lib/failure.ts";
@@ -229,6 +231,9 @@ function editCommandLine(
   if (request.startedAs === "standby") {
     commandLine.setArgument("-incoming", "defer");
   }
+  if (request.hasCdDrive === true && hasFreeSataPort(domain)) {
+    commandLine.setArgument("-device", `ide-cd,bus=ide.5,id=${CD_DEVICE}`);
+  }
   commandLine.setVariable("LD_PRELOAD", joinPreload(request.shimPath, commandLine.readVariable("LD_PRELOAD")));
   if (hasStartScript) {
     // The shim recognizes this QEMU by its name. TWINRUN_SHIM would activate it in the script's shell.
@@ -246,6 +251,17 @@ function editCommandLine(
     commandLine.setVariable(qemuEnvironment.speedups, request.speedups);
   }
   commandLine.close();
+}
+
+/** The chipset of a q35 has six SATA ports, and libvirt gives the last to the disk sdf. So the drive moves no other device. */
+function hasFreeSataPort(domain: XmlElement): boolean {
+  const isOnLastPort = (disk: XmlElement): boolean => {
+    const [target, address] = [findChild(disk, "target"), findChild(disk, "address")];
+    const isLast = readAttribute(target, "dev") === "sdf" || readAttribute(address, "unit") === "5";
+    return readAttribute(target, "bus") === "sata" && isLast;
+  };
+  const machine = readAttribute(findChild(findChild(domain, "os"), "type"), "machine") ?? "";
+  return machine.includes("q35") && !listChildren(findChild(domain, "devices"), "disk").some(isOnLastPort);
 }
 
 /** The shim comes first, because the first library that has a symbol is the one that is called. */

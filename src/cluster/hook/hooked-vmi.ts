@@ -19,6 +19,7 @@ export type HookedVmi = {
   /** The interfaces whose pod requests another MAC address than the VM's, or whose peer does. */
   readonly macTranslations?: readonly MacTranslation[] | undefined;
   readonly speedups?: "off" | "all" | undefined;
+  readonly hasCdDrive?: true | undefined;
 };
 
 export type VmiFailureDetail =
@@ -81,6 +82,7 @@ export function parseVmi(json: string): HookedVmi {
     tscFrequency: readTscFrequency(annotations),
     macTranslations: readMacTranslations(annotations),
     speedups: readSpeedups(annotations),
+    hasCdDrive: readCdDrive(annotations),
   };
 }
 
@@ -157,4 +159,8 @@ function invalidAnnotation(annotation: string, message: string, found: unknown):
     { code: "AnnotationInvalid", annotation },
     `annotation ${annotation} ${message}; ${seen}: ${remedy}`,
   );
+}
+
+function readCdDrive(annotations: unknown): true | undefined {
+  return readField(annotations, vmiAnnotations.cdDrive) !== undefined || undefined;
 }

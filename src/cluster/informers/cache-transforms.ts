@@ -37,7 +37,7 @@ import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
 import { STATE_CLAIM_LABEL } from "../core/objects/persistent-state.ts";
 import type { InstanceSpec } from "../../api/kube-types.ts";
-import { asObjects, asText } from "../../lib/json-merge.ts";
+import { asObjects, asText, type Json, readObjects, readPath } from "../../lib/json-merge.ts";
 
 /** An object as the API server returns it. */
 export type RawObject = KubeObject & ClusterObject;
@@ -187,6 +187,9 @@ export function findGuestAddress(given: readonly unknown[]): string | undefined 
   return given.find((each): each is string => typeof each === "string" && findSpecialKind(each) === undefined);
 }
 
+const limitsStorage = (container: Json): boolean =>
+  readPath(container, "resources", "limits", "ephemeral-storage") !== undefined;
+
 export function trimLauncher(object: RawObject): Trimmed<LauncherPod> {
   const { podIP, initContainerStatuses, containerStatuses, reason, message } = (object as LauncherPod).status ?? {};
   return {
@@ -196,6 +199,7 @@ export function trimLauncher(object: RawObject): Trimmed<LauncherPod> {
       labels: [CREATED_BY_LABEL],
       annotations: [NETWORKS_ANNOTATION, NETWORK_STATUS_ANNOTATION],
     }),
+    hasStorageLimit: readObjects(object, "spec", "containers").some(limitsStorage) || undefined,
     status: {
       podIP,
       initContainerStatuses: initContainerStatuses?.map(trimContainer),

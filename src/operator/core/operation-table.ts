@@ -30,6 +30,7 @@ import {
 } from "./move/moves.ts";
 import { noteStart, stopForSnapshot, stopForRollback, planPower } from "./power/power-plan.ts";
 import { planResize } from "./resize/resize-plan.ts";
+import { planCdChange } from "./cd/cd-plan.ts";
 import { planOverride } from "./override/override-request.ts";
 import { planLoserReplacement, noteOverride, planDisplacedVm } from "./override/loser-replacement.ts";
 import { planClaimHandover } from "./deletion/claim-handover.ts";
@@ -79,6 +80,7 @@ const NO_MOVES: readonly Hold[] = ["deletion", "shutdown", "override", "doubt"];
 export const PROTECTION: readonly TableRow<PairPass>[] = [
   ...[stopForSnapshot, stopForRollback, planResize], // The last that needs the VM stopped gives the reason.
   planPower, // Holds: stop, shutdown. A stop that implies a start waits until the VM is known to start again.
+  planCdChange,
   { plan: planOverride, heldBy: ["stop"] }, // Holds: override.
   { plan: planLoserReplacement, heldBy: ["stop", "override"] }, // Holds: override.
   { plan: planClaimHandover, heldBy: ["stop", "override"] }, // Only during a deletion.

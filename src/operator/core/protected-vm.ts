@@ -79,9 +79,9 @@ export function runPairOperations(
   view: PairView,
   given: Outcome,
 ): PairPass {
-  const { claims, resize, retired = [], override, checkCycle, volumeCheck } = view.notes;
+  const { claims, resize, retired = [], override, checkCycle, volumeCheck, cdDrive } = view.notes;
   const { sides, diskSizes } = view.pair.spec;
-  const notes = { claims, resize, override, checkCycle, volumeCheck, ...(retired.length > 0 && { retired }) };
+  const notes = { claims, resize, override, checkCycle, volumeCheck, cdDrive, ...(retired.length > 0 && { retired }) };
   const unchanged = { intent: "Protect", rolePlan: retainRoles(view), move: {}, sides, diskSizes, notes } as const;
   return runOperations(rows, { ...NOTHING_PLANNED, ...unchanged, ...given, context, view });
 }

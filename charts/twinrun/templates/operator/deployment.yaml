@@ -156,6 +156,10 @@ spec:
               value: {{ .Values.guests.durableCommits | quote }}
             - name: TWINRUN_PROBE_HOSTS
               value: {{ .Values.guests.probeHosts | quote }}
+            {{- if .Values.guests.cdDrive }}
+            - name: TWINRUN_CD_IMAGE
+              value: {{ include "twinrun.image" (list . .Values.image) | quote }}
+            {{- end }}
             - name: TWINRUN_MOVE_EITHER_REPLICA
               value: {{ .Values.guests.moveEitherReplica | quote }}
             - name: TWINRUN_UNIQUE_HOSTNAMES

@@ -41,6 +41,19 @@ rules:
   - apiGroups: [""]
     resources: [pods, namespaces]
     verbs: [list, watch]
+  {{- if .Values.guests.cdDrive }}
+  # The pods that read CDs. policies/cd-pods.yaml and policies/prober-pods.yaml exclude all others.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [create, delete]
+  {{- if include "twinrun.isOpenShift" . }}
+  # They run as QEMU's user. OpenShift admits a fixed UID only under an SCC that the pod's creator may use.
+  - apiGroups: [security.openshift.io]
+    resources: [securitycontextconstraints]
+    resourceNames: [nonroot-v2]
+    verbs: [use]
+  {{- end }}
+  {{- end }}
   # A kubelet reports errors of a pod's network and volumes only as events.
   - apiGroups: [""]
     resources: [events]

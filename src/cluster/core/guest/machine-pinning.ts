@@ -94,6 +94,16 @@ export function findTscMismatch({ primary }: PairView, { vmi }: PairSide): strin
     : `its TSC frequency is ${own} Hz, and the VM's ${expected} Hz`;
 }
 
+export const hasCdDrive = ({ metadata }: Vmi): boolean => metadata.annotations?.[vmiAnnotations.cdDrive] !== undefined;
+
+/** KubeVirt may have started the VM from a template that was about to change. The notes follow the VM first. */
+export function findCdDriveMismatch({ primary, notes }: PairView, { vmi }: PairSide): string | undefined {
+  const hasDrive = notes.cdDrive !== undefined;
+  return primary?.vmi !== undefined && hasCdDrive(primary.vmi) === hasDrive && vmi && hasCdDrive(vmi) !== hasDrive
+    ? "its CD drive differs from that of the running VM"
+    : undefined;
+}
+
 function readInstanceTsc(vmi: Vmi | undefined): number | undefined {
   const annotations = vmi?.metadata.annotations ?? {};
   // The description of a VM that was protected live has its own frequency, which replaces the hint.

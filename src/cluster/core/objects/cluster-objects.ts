@@ -66,6 +66,8 @@ export type ContainerStatus = { readonly name: string; readonly state?: Containe
 export type LauncherPod = ObjectHead & {
   /** The kubelet's latest event about the pod's sandbox or volumes. */
   readonly warning?: string | undefined;
+  /** A container has a limit of ephemeral storage, as from a LimitRange. */
+  readonly hasStorageLimit?: true | undefined;
   readonly status?: Validated<V1PodStatus, "podIP" | "reason" | "message"> & {
     readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
     readonly containerStatuses?: readonly ContainerStatus[] | undefined;

@@ -28,6 +28,7 @@ import {
 import { listOwnQuorums, listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
 import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
 import { findCreationConflict } from "../../../cluster/core/guest/claim-users.ts";
+import { planFirstCdDrive } from "../cd/drive-presence.ts";
 import { listFaults } from "../../../cluster/core/guest/pair-view.ts";
 import { planLeftoverCleanup } from "../../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
@@ -156,7 +157,7 @@ function encodeFirstPlacement(context: GuestContext, unmanagedVmi: Vmi | undefin
 
 function planPair(context: GuestContext, placement: Placed): Outcome {
   const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
-  const pair = encodeNewPair(context, placement);
+  const pair = encodeNewPair(context, placement, planFirstCdDrive(context.observed));
   if (pair === undefined) {
     return stall(describePortExhaustion(context, placement));
   }

@@ -71,7 +71,7 @@ export function planAttachedClaims(context: GuestContext, view: PairView, next: 
   return { actions: problem === undefined ? plans.flatMap(({ actions }) => actions) : [], problem };
 }
 
-function findUnfitClaim(observed: Observed, claim: Claim, next: GuestSource): string | undefined {
+export function findUnfitClaim(observed: Observed, claim: Claim, next: GuestSource): string | undefined {
   const { name, labels = {} } = claim.metadata;
   const users = readHardware({ template: { spec: next.spec } }).disks.filter((disk) => disk.claim === name);
   if (users.length > 1) {

@@ -18,6 +18,7 @@ import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { findSideMismatch } from "../../../cluster/core/pair/replica-fit.ts";
 import { findRestartBlocker } from "../../../cluster/core/sides/start-check.ts";
 import { findAttachProblem } from "../../../cluster/core/sides/detached-volumes.ts";
+import { listCdDriveChanges } from "../cd/drive-presence.ts";
 import { planAddedClaims } from "./added-claims.ts";
 import { findChangedClaim, planAttachedClaims } from "./attached-claims.ts";
 import type { VmSpec } from "../../../api/kube-types.ts";
@@ -47,7 +48,7 @@ export function findPendingPresets(observed: Observed): Json | undefined {
 export function findPendingChange(context: GuestContext, view: PairView): PendingChange {
   const { observed } = context;
   const { hardware } = observed.protectedVm.spec;
-  const changes = listChanges(observed);
+  const changes = [...listChanges(observed), ...listCdDriveChanges(observed, view)];
   if (hardware === undefined && changes.length === 0) {
     return { changes, actions: [] };
   }
