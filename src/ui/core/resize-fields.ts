@@ -1,5 +1,5 @@
 /** The fields of the hardware form. Those of a device are named `size NAME`, `detach NAME` and `network NAME`. */
-import { NETWORK_PATTERN, VM_CPUS_MAX } from "../../api/hardware-limits.ts";
+import { isClaimName, NETWORK_PATTERN, VM_CPUS_MAX } from "../../api/hardware-limits.ts";
 import type { HardwareStatus } from "../../api/hardware-spec.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { parseDateTime } from "../../lib/past-time.ts";
@@ -8,7 +8,16 @@ import { findDiskBytes, readMemoryBytes, resolveBytes, resolveCpus } from "./res
 import type { ResizeRequest } from "./resize-request.ts";
 
 type FixedField =
-  "cpus" | "memory" | "instancetype" | "newDisk" | "newDiskSize" | "newNic" | "newNicNetwork" | "restart" | "restartAt";
+  | "cpus"
+  | "memory"
+  | "instancetype"
+  | "cd"
+  | "newDisk"
+  | "newDiskSize"
+  | "newNic"
+  | "newNicNetwork"
+  | "restart"
+  | "restartAt";
 export type ResizeFields = Readonly<Record<string, string>> & Readonly<Record<FixedField, string>>;
 
 const MIB = 2 ** 20;
@@ -23,6 +32,7 @@ export const defaultResizeFields = ({
   instancetype = "",
   disks = [],
   interfaces = [],
+  cdDrive,
 }: HardwareStatus): ResizeFields => ({
   ...Object.fromEntries(
     disks.flatMap(({ name, bytes }) => (bytes === undefined ? [] : [[`size ${name}`, formatQuantity(bytes)] as const])),
@@ -31,6 +41,7 @@ export const defaultResizeFields = ({
   cpus: String(cpus),
   memory,
   instancetype,
+  cd: cdDrive?.claimName ?? "",
   newDisk: "",
   newDiskSize: "",
   newNic: "",
@@ -107,6 +118,7 @@ export function validateResizeFields(hardware: HardwareStatus, fields: ResizeFie
     ...(newNic + newNicNetwork === ""
       ? {}
       : { newNic: checkNewName(newNic, hardware.interfaces), newNicNetwork: checkNetwork(newNicNetwork) }),
+    cd: fields.cd === "" || isClaimName(fields.cd) ? undefined : "must be the name of a claim in the VM's namespace",
     restartAt: restart === "at" ? checkRestartTime(restartAt, nowMs) : undefined,
   };
 }
@@ -124,6 +136,7 @@ export function encodeResizeFields(hardware: HardwareStatus, fields: ResizeField
     instancetype: edited("instancetype"),
     growDisks: Object.fromEntries(listEdits(hardware, fields, "size")),
     addDisks: fields.newDisk === "" ? {} : { [fields.newDisk]: fields.newDiskSize },
+    insertedCd: edited("cd") === "" ? null : edited("cd"),
     removeDisks: listEdits(hardware, fields, "detach").map(([name]) => name),
     nics: Object.fromEntries(
       [...networks, [fields.newNic, fields.newNicNetwork] as const].filter(([, network]) => network !== ""),

@@ -30,6 +30,8 @@ export type ResizeRequest = {
   /** Existing claims, by the name of the new disk or CD. */
   readonly attachDisks?: ByName | undefined;
   readonly cds?: ByName | undefined;
+  /** The claim to insert into the CD drive. Null ejects the CD. */
+  readonly insertedCd?: string | null | undefined;
   readonly removeDisks?: readonly string[] | undefined;
   /** The networks of new or existing interfaces. */
   readonly nics?: ByName | undefined;
@@ -119,7 +121,7 @@ function findProblem(vm: ProtectedVmView, typed: ResizeRequest, request: Resolve
   if (now.phase === "Restarting" || now.phase === "RollingBack") {
     return "the VM is restarting for another change: wait until that has ended";
   }
-  const { addDisks, attachDisks, cds, nics = {} } = request;
+  const { addDisks, attachDisks, cds, insertedCd, nics = {} } = request;
   const typedSizes = listSizes(typed);
   return [
     ...listDeviceProblems(request, now),
@@ -129,7 +131,8 @@ function findProblem(vm: ProtectedVmView, typed: ResizeRequest, request: Resolve
     ...Object.keys({ ...addDisks, ...attachDisks, ...cds, ...nics })
       .filter((name) => !DEVICE_NAME_PATTERN.test(name))
       .map((name) => `"${name}" is not a name of lower-case letters, digits and "-"`),
-    ...Object.values({ ...attachDisks, ...cds })
+    findEjectProblem(vm, request),
+    ...[...Object.values({ ...attachDisks, ...cds }), ...(typeof insertedCd === "string" ? [insertedCd] : [])]
       .filter((claim) => !isClaimName(claim))
       .map((claim) => `"${claim}" is not the name of a claim in the VM's namespace`),
     ...Object.values(nics)
@@ -138,6 +141,11 @@ function findProblem(vm: ProtectedVmView, typed: ResizeRequest, request: Resolve
     findSizeProblem(request, now),
   ].find((problem) => problem !== undefined);
 }
+
+const findEjectProblem = ({ spec, status }: ProtectedVmView, { insertedCd }: Resolved): string | undefined =>
+  insertedCd === null && (status?.hardware?.cdDrive ?? spec?.hardware?.cdDrive) === undefined
+    ? "it has no drive that ejects CDs: remove an attached CD with --remove-disk"
+    : undefined;
 
 function findSizeProblem({ cpus, memory, instancetype }: Resolved, now: HardwareStatus): string | undefined {
   if (now.instancetype !== undefined) {
@@ -206,12 +214,15 @@ function listDiskItems(before: HardwareSpec, request: Resolved): readonly Named[
 }
 
 function encodeChange(before: HardwareSpec, request: Resolved): Json {
-  const { cpus, memory, instancetype, restartAt, nics = {}, removeNics = [] } = request;
+  const { cpus, memory, instancetype, restartAt, insertedCd, nics = {}, removeNics = [] } = request;
   const connected = Object.entries(nics).map(([name, network]) => ({ name, network }));
   const disks = mergeItems(before.disks, listDiskItems(before, request));
   const interfaces = mergeItems(before.interfaces, [...connected, ...removeNics.map(encodeAbsent)]);
-  return mergeJson({}, { cpus, memory, instancetype, disks, interfaces, restartAt });
+  const change = mergeJson({}, { cpus, memory, instancetype, disks, interfaces, restartAt });
+  return insertedCd === undefined ? change : { ...change, cdDrive: encodeCdDrive(insertedCd) };
 }
+
+const encodeCdDrive = (claimName: string | null): Json => ({ claimName, state: null });
 
 /** Sets each override to what the VM has. Removing it instead would undo an earlier resize. */
 function encodeCancel(before: HardwareSpec, now: HardwareStatus): Json {
@@ -226,7 +237,9 @@ function encodeCancel(before: HardwareSpec, now: HardwareStatus): Json {
   const wholeMemory = bytesOf(memory) % MIB === 0 ? encodeSize(bytesOf(memory)) : null;
   const current = instancetype === undefined ? { cpus, memory: wholeMemory } : { instancetype };
   const size = Object.fromEntries(Object.entries(current).filter(([field]) => field in before));
-  return { cpus: null, memory: null, instancetype: null, ...size, disks, interfaces, restartAt: null };
+  const drive = now.cdDrive === undefined ? null : encodeCdDrive(now.cdDrive.claimName ?? null);
+  const cd = before.cdDrive === undefined ? {} : { cdDrive: drive };
+  return { cpus: null, memory: null, instancetype: null, ...size, ...cd, disks, interfaces, restartAt: null };
 }
 
 function explainRequest(request: Resolved, now: HardwareStatus): readonly string[] {
@@ -235,7 +248,7 @@ function explainRequest(request: Resolved, now: HardwareStatus): readonly string
       "Pending changes and a planned restart are cancelled. Claims that were created, or that the storage has expanded, stay.",
     ];
   }
-  const { growDisks = {}, restartAt } = request;
+  const { growDisks = {}, insertedCd, restartAt } = request;
   const changes = explainRestartChanges(request, now);
   const later = changes.length === 0 ? [] : ["This takes effect when the VM is next stopped or restarted."];
   return [
@@ -243,12 +256,19 @@ function explainRequest(request: Resolved, now: HardwareStatus): readonly string
       ([name, size]) =>
         `disk ${name}: ${formatPresentSize(findDiskBytes(now, name))} -> ${size}, without a restart. It cannot shrink again.`,
     ),
+    ...(insertedCd === undefined || now.cdDrive === undefined
+      ? []
+      : [
+          `CD drive: ${formatCd(now.cdDrive.claimName)} -> ${formatCd(insertedCd)}, without a restart. The VM is unprotected for one resync.`,
+        ]),
     ...changes,
     ...(restartAt === undefined
       ? later
       : [`If a change needs it, the VM restarts at ${restartAt}, and its clients lose their connections.`]),
   ];
 }
+
+const formatCd = (claim: string | null | undefined): string => (typeof claim === "string" ? `claim ${claim}` : "empty");
 
 const formatPresentSize = (bytes: number | undefined): string => (bytes === undefined ? "unknown" : encodeSize(bytes));
 
@@ -265,6 +285,9 @@ function explainRestartChanges(request: Resolved, now: HardwareStatus): readonly
       ([name, claim]) => `disk ${name}: absent -> claim ${claim}, to which the VM may write`,
     ),
     ...Object.entries(cds).map(([name, claim]) => `CD ${name}: absent -> claim ${claim}`),
+    ...(request.insertedCd === undefined || now.cdDrive !== undefined
+      ? []
+      : [`CD drive: absent -> ${formatCd(request.insertedCd)}`]),
     ...removeDisks.map(
       (name) => `disk ${name}: attached -> detached. Its volumes are retired, and stay until you release them.`,
     ),

@@ -61,6 +61,7 @@ const vmPage = "machines/shop/web";
 const powerMenu = { path: vmPage, prepare: openPower };
 const bulk = { path: "machines", prepare: selectAll };
 const stopped = { spec: { runState: "Stopped" }, status: { power: { phase: "Stopped", message: "stopped" } } };
+const withCd = { cdDrive: { claimName: "tools-iso" } };
 const pending = {
   spec: { hardware: { cpus: 8 } },
   status: { hardware: { phase: "RestartRequired", message: "8 CPUs" } },
@@ -129,6 +130,22 @@ const ACTIONS: readonly Action[] = [
     prepare: (page) => fill(page, "Size of disk orders", "2Ti"),
     button: "Apply changes",
     expected: withHardware({ disks: [{ name: "orders", size: "2048Gi" }] }),
+  },
+  {
+    title: "insert a CD",
+    path: `${vmPage}/change`,
+    before: { status: { hardware: { cdDrive: {} } } },
+    prepare: (page) => fill(page, "Volume with the ISO", "tools-iso"),
+    button: "Apply changes",
+    expected: withHardware({ cdDrive: { claimName: "tools-iso" } }),
+  },
+  {
+    title: "eject a CD",
+    path: `${vmPage}/change`,
+    before: { spec: { hardware: withCd }, status: { hardware: withCd } },
+    prepare: (page) => fill(page, "Volume with the ISO", ""),
+    button: "Apply changes",
+    expected: withHardware({ cdDrive: expect.not.objectContaining(withCd.cdDrive) }),
   },
   {
     title: "change CPUs, memory, disks and NICs at a local time",

@@ -187,7 +187,7 @@ async function importIso(session: ImportSession, namespace: string, source: Imag
   });
   terminal.print([`persistentvolumeclaim/${volume.claim} created`]);
   terminal.log(
-    `add it to a protected VM with \`${formatResizeCommand(ANY_VM, `--cd cd=${volume.claim}`)}\`, ` +
+    `insert it into a protected VM with \`${formatResizeCommand(ANY_VM, `--insert-cd ${volume.claim}`)}\`, ` +
       `or select it on the console's page Create a VM`,
   );
   return 0;

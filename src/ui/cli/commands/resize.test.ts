@@ -53,6 +53,29 @@ test("flags are merged into the earlier overrides", () => {
   );
 });
 
+test("--insert-cd and --eject-cd change only the CD, and say whether that needs a restart", () => {
+  expect(specAfter("--insert-cd one", { cpus: 2, cdDrive: { state: "Absent" } })).toEqual({
+    cpus: 2,
+    cdDrive: { claimName: "one" },
+  });
+  expect(specAfter("--eject-cd", { cdDrive: { claimName: "one" } })).toEqual({ cdDrive: {} });
+  expect(specAfter("--cancel", { cdDrive: { claimName: "one" } })).toEqual({});
+  expect(offer("--insert-cd one").confirmation.explains).toEqual([
+    "CD drive: absent -> claim one",
+    expect.stringContaining("restarted"),
+  ]);
+  const withDrive = mergeJson(vmWith({}), {
+    status: { hardware: { cdDrive: { claimName: "one" } } },
+  }) as ProtectedVmView;
+  expect(offerResize(withDrive, { insertedCd: "two" }).confirmation.explains).toEqual([
+    expect.stringMatching(/claim one -> claim two, without a restart.*unprotected/),
+  ]);
+  expect(offer("--eject-cd").refused).toContain("no drive");
+  expect(offer("--insert-cd shop/one").refused).toContain("not the name of a claim");
+  const both = ["--eject-cd", "--insert-cd one"];
+  expect(() => offer(both.join(" "))).toThrow(both[0]);
+});
+
 test("--attach and --cd name existing claims, which a disk retains when it grows", () => {
   const before = { disks: [{ name: "root", claimName: "mine" }] };
   expect(specAfter("--disk root=2Gi --attach data=old --cd tools=tools-iso", before).disks).toEqual([

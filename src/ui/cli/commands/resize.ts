@@ -22,7 +22,9 @@ const FLAGS = {
   instancetype: { value: "NAME", help: "the new instance type, for a VM that has one" },
   "add-disk": { value: "NAME=SIZE,...", multiple: true, help: "add empty disks" },
   attach: { value: "NAME=CLAIM,...", multiple: true, help: "add existing claims as disks, with their data" },
-  cd: { value: "NAME=CLAIM,...", multiple: true, help: "add existing claims as CDs, such as an imported ISO" },
+  "insert-cd": { value: "CLAIM", help: "insert or change the CD without a restart, such as an imported ISO" },
+  "eject-cd": { help: "eject that CD without a restart" },
+  cd: { value: "NAME=CLAIM,...", multiple: true, help: "add existing claims as permanent CDs, which need a restart" },
   "remove-disk": { value: "NAME,...", multiple: true, help: "detach disks and CDs; their volumes are retired" },
   nic: { value: "NAME=NETWORK,...", multiple: true, help: "add network interfaces, or move them to another network" },
   "remove-nic": { value: "NAME,...", multiple: true, help: "remove network interfaces" },
@@ -32,7 +34,7 @@ const FLAGS = {
 } as const;
 
 export const RESIZE_COMMAND: Command = {
-  summary: "grow a disk online, or change CPUs, memory, disks, CDs and network interfaces",
+  summary: "grow a disk or change a CD online, or change CPUs, memory, disks and network interfaces",
   usage: "NAME",
   arguments: ONE_VM,
   flags: FLAGS,
@@ -40,6 +42,8 @@ export const RESIZE_COMMAND: Command = {
   details: [
     "Edits spec.hardware of the ProtectedVM. --disk NAME=SIZE expands the claims of both replicas, and grows the disk while " +
       "the VM runs. Extend the partition and file system in the guest OS afterwards.",
+    "--insert-cd and --eject-cd change the CD while the VM runs, which leaves it unprotected for one resync. A VM without the " +
+      "drive gets it at its next restart.",
     "A leading + adds to the VM's present CPUs, memory or disk size. Each change is printed with its old and new value, and a " +
       "decrease asks for confirmation.",
     "All other changes take effect when the VM is next stopped or restarted, or at the time of --restart, which asks for " +
@@ -50,7 +54,7 @@ export const RESIZE_COMMAND: Command = {
     { line: "resize db --disk root=+20GiB --cpus +2", summary: "add to what the VM has" },
     { line: "resize db --cpus 4 --memory 16Gi --restart 8h", summary: "restart the VM in eight hours with a new size" },
     { line: "resize db --add-disk logs=50Gi --restart now", summary: "add a disk at once" },
-    { line: "resize db --cd tools=tools-iso --restart now", summary: "add the claim of an imported ISO as a CD" },
+    { line: "resize db --insert-cd tools-iso", summary: "insert an imported ISO without a restart" },
   ],
   run: runResize,
 };
@@ -136,6 +140,9 @@ export function parseResizeFlags({ texts, switches }: Invocation<typeof FLAGS>, 
     return items && Object.fromEntries(items);
   };
   const restart = texts.get("restart");
+  if (switches.has("eject-cd") && texts.has("insert-cd")) {
+    throw usageError("--insert-cd and --eject-cd exclude each other: --insert-cd also replaces the present CD");
+  }
   const request = {
     cpus: texts.get("cpus"),
     memory: texts.get("memory"),
@@ -144,6 +151,7 @@ export function parseResizeFlags({ texts, switches }: Invocation<typeof FLAGS>, 
     addDisks: pairs("add-disk", "data=20Gi"),
     attachDisks: pairs("attach", "data=my-claim"),
     cds: pairs("cd", "tools=tools-iso"),
+    insertedCd: switches.has("eject-cd") ? null : texts.get("insert-cd"),
     removeDisks: list("remove-disk"),
     nics: pairs("nic", "backup=vlan20"),
     removeNics: list("remove-nic"),

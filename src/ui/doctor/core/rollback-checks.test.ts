@@ -20,3 +20,13 @@ test("lists a VM whose replicas are in dispute", () => {
     expect.stringContaining("resync web -n shop"),
   ]);
 });
+
+test("lists the VMs with a CD drive in one note", () => {
+  const guests = ["a", "b", "c", "d", "e", "f", "g"].map((name) => {
+    const status = { hardware: { phase: "Applied", cpus: 1, ...(name !== "a" && { cdDrive: {} }) } };
+    return buildGuestFacts({ vm: { metadata: { namespace: "shop", name }, status } as ProtectedVmView });
+  });
+  expect(checkRollback(guests)).toMatchObject([
+    { findings: [{ message: expect.stringMatching(/of shop.b, .*shop.f, and 1 more$/) }] },
+  ]);
+});

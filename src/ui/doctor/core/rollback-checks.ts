@@ -6,10 +6,11 @@ import type { Finding, FindingGroup } from "./findings.ts";
 
 /** The checks below are those for this release. A test fails when a later one has become the previous release. */
 export const ROLLBACK_RELEASE = "0.4.0";
+const NAMES_MAX = 5;
 
 /** These are notes, because they harm nothing in this release. Empty if nothing blocks a rollback. */
 export function checkRollback(guests: readonly GuestFacts[]): readonly FindingGroup[] {
-  const findings = guests
+  const disputes = guests
     .filter(({ vm }) => isInDispute(vm))
     .map(({ vm: { metadata } }): Finding => {
       const { namespace = "default", name } = metadata;
@@ -20,5 +21,18 @@ export function checkRollback(guests: readonly GuestFacts[]): readonly FindingGr
         remedy: `decide before a rollback: ${formatDisputeCommands(metadata)}`,
       };
     });
+  const findings = [...disputes, ...checkCdDrives(guests)];
   return findings.length === 0 ? [] : [{ subject: `Rollback to ${ROLLBACK_RELEASE}`, findings }];
+}
+
+/** One note for all, because every VM of a new installation has the drive. */
+function checkCdDrives(guests: readonly GuestFacts[]): readonly Finding[] {
+  const names = guests
+    .filter(({ vm }) => vm.status?.hardware?.cdDrive !== undefined)
+    .map(({ vm: { metadata } }) => `${metadata.namespace ?? "default"}/${metadata.name}`);
+  const listed =
+    names.length > NAMES_MAX ? [...names.slice(0, NAMES_MAX), `and ${names.length - NAMES_MAX} more`] : names;
+  const message = `${ROLLBACK_RELEASE} would give no CD drive to a new standby of ${listed.join(", ")}`;
+  const remedy = "only before a rollback: set spec.hardware.cdDrive.state to Absent, and restart each VM";
+  return names.length === 0 ? [] : [{ level: "note", check: "RollbackBlocked", message, remedy }];
 }

@@ -27,7 +27,7 @@ export function PendingSnapshot({ vm: { status } }: { readonly vm: ProtectedVmVi
 }
 
 const RESIZE_ALERTS = {
-  Growing: ["info", "A disk is growing"],
+  Growing: ["info", "A disk is growing, or a CD is changing"],
   RestartRequired: ["warning", "A hardware change needs a restart"],
   Restarting: ["info", "Restarting for a hardware change"],
   RollingBack: ["warning", "Rolling back a hardware change"],

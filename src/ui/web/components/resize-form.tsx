@@ -31,6 +31,7 @@ export function ResizeForm({ vm, hardware, onSent }: ResizeFormProps): ReactNode
   const { cluster } = useConsole();
   const nowMs = useNow();
   const networks = [POD_NETWORK, ...useListing("NetworkAttachmentDefinition", vm.metadata.namespace).names];
+  const claims = useListing("PersistentVolumeClaim", vm.metadata.namespace).names;
   const form = useForm<ResizeFields>(
     () => defaultResizeFields(hardware),
     (values) => validateResizeFields(hardware, values, nowMs),
@@ -60,6 +61,17 @@ export function ResizeForm({ vm, hardware, onSent }: ResizeFormProps): ReactNode
           <TextField label="Size of the new disk" hint="Such as 20Gi." {...form.bind("newDiskSize")} />
         </div>
       </details>
+      <h2>CD</h2>
+      <TextField
+        label="Volume with the ISO"
+        hint={
+          hardware.cdDrive === undefined
+            ? "The VM needs one restart to get the drive."
+            : "It changes without a restart. Leave empty to eject the CD."
+        }
+        suggestions={claims}
+        {...form.bind("cd")}
+      />
       <h2>Networks</h2>
       <div className="tw-form__pair">
         {hardware.interfaces?.map(({ name }) => (

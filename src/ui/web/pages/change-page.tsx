@@ -17,7 +17,7 @@ import { asProtectedVm, createFormObject } from "../new-objects.ts";
 import type { VmAddress } from "../route.ts";
 
 const SUMMARY =
-  "Disks grow while the VM runs. Other changes need one restart, and are rolled back if the VM does not start.";
+  "Disks grow and CDs change while the VM runs. Other changes need one restart, and are rolled back if the VM does not start.";
 
 export function ChangePage(address: VmAddress): ReactNode {
   const { machine, feed } = useVm(address);
