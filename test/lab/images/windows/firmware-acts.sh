@@ -5,6 +5,7 @@
 #   seal TEXT, unseal              a persistent secret that is bound to PCR 7, as BitLocker's key is
 #   set-variable TEXT, variable    a non-volatile UEFI variable
 #   keygen, keys                   creates RSA keys until "rest"; prints the numbers of good and failed ones
+#   read-cd, unmount-cd            mounts the CD, and prints the SHA-1 of its file "data", past the cache
 #   secure-boot, tpm-clock, clock-source
 owner=40000001 null=40000007 sealed=81000002 password="00000009 40000009 0000 00 0000"
 vendor=6f1c3e52-8d0a-4b7e-9c41-2a5d7e90b3f6
@@ -74,6 +75,11 @@ case $act in
   variable) dd if="/efi/Lab$(count_variables)-$vendor" 2>/dev/null | tail -c +5 | grep . || echo "failed: no variable" ;;
   keygen) open_tpm && : >/tmp/keys && until_rest create_key && echo done ;;
   keys) echo "$(grep -c good /tmp/keys) $(grep -c failed /tmp/keys)" ;;
+  read-cd)
+    mkdir -p /cd && { [ -e /cd/data ] || mount -t iso9660 -o ro /dev/sr0 /cd 2>/dev/null; } && echo 3 >/proc/sys/vm/drop_caches &&
+      sha1sum </cd/data | cut -d ' ' -f 1 || echo "no CD"
+    ;;
+  unmount-cd) umount /cd && echo done || echo failed ;;
   secure-boot) cat /efi/SecureBoot-* 2>/dev/null | xxd -p | grep -c '01$' ;;
   tpm-clock) open_tpm && tpm 8001 00000181 && echo $((0x${response:0:16})) ;; # ReadClock, in milliseconds
   clock-source) cat /sys/devices/system/clocksource/clocksource0/current_clocksource ;;

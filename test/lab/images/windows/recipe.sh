@@ -46,7 +46,7 @@ add_module() { # Lists a module after its dependencies.
   echo "$1" >>root/modules/all
 }
 for module in crct10dif_generic crc64_rocksoft_generic ahci sd_mod e1000e virtio_pci virtio_net virtio_blk virtio_console \
-  virtio_scsi efivarfs button evdev; do
+  virtio_scsi sr_mod isofs efivarfs button evdev; do
   add_module "$module"
 done
 : >root/modules/order
