@@ -181,6 +181,7 @@ test("in each window of a change, the standby has the CD of the state that it co
   primary.send(HELLO);
   await tickAWhile();
   expect([await readCds(), primary.drive.report]).toEqual([["two", "one"], { claim: "two" }]);
+  expect(primary.isLinkClosed).toBe(false);
 
   await beginSession(primary, standby);
   expect(await readCds()).toEqual(["two", "two"]);
@@ -219,6 +220,22 @@ test("a standby that gets other content than the primary has named accepts no se
   await tickUntil(() => primary.problems.get("cd")?.includes("the copy differs") === true);
   primary.send(SYNC_BEGIN);
   expect([standby.delivered, standby.files, standby.isLinkClosed]).toEqual([[], [], true]);
+});
+
+test("a standby that cannot copy the CD gets a session once that is ejected", async () => {
+  const [primary, standby] = await startPair();
+  writeFileSync(primary.pathOf("one"), IMAGES.two);
+  primary.send(HELLO);
+  await tickUntil(() => primary.problems.get("cd")?.includes("eject the CD") === true);
+  [primary.config.cd, standby.config.cd] = [{}, {}];
+  await tickUntil(() => primary.files.length === 0);
+  // The state machine sends a hello only on a new link.
+  if (primary.isLinkClosed) {
+    started.forEach(({ drive }) => drive.onLinkDown(LINK));
+    primary.send(HELLO);
+  }
+  await tickAWhile();
+  expect([standby.delivered, [...primary.problems]]).toEqual([["hello"], []]);
 });
 
 test("a standby of an earlier release keeps its session, and the change waits for its upgrade", async () => {

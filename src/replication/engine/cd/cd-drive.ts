@@ -274,12 +274,21 @@ export class CdDrive {
         return this.#explainWait("quorum");
       }
       await insert(drive, id);
+      this.#closeUnansweredLinks();
       this.#pressedAtMs = undefined;
       this.#parts.log.info({ cd: id }, "the CD was changed");
       return undefined;
     } finally {
       this.#isChanging = false;
       this.#releaseMessages();
+    }
+  }
+
+  /** A standby may be holding a hello back for the previous CD, which is about to be deleted. A new link gets a new hello. */
+  #closeUnansweredLinks(): void {
+    const { links } = this.#parts;
+    for (const { name } of links.stats().filter(({ name }) => !this.#heldMessages.has(name))) {
+      links.closeLink(name);
     }
   }
 
