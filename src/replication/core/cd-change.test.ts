@@ -51,8 +51,12 @@ test("a primary needs any image of the requested claim", () => {
 
 test("a standby needs the primary's CD first, and then the primary's copy of the next", () => {
   const primary = { inserted: OLD };
-  expect(findMissingCd({ ...ready, stored: [] }, primary)).toEqual({ claim: "old", id: OLD });
-  expect(findMissingCd({ ...ready, stored: [OLD, REWRITTEN] }, primary)).toEqual({ claim: "new", id: NEW });
+  expect(findMissingCd({ ...ready, stored: [] }, primary)).toEqual({ claim: "old", id: OLD, isInserted: true });
+  expect(findMissingCd({ ...ready, stored: [OLD, REWRITTEN] }, primary)).toEqual({
+    claim: "new",
+    id: NEW,
+    isInserted: false,
+  });
   expect(findMissingCd({ ...ready, stored: [], peerStored: undefined }, { inserted: undefined })).toEqual({
     claim: "new",
   });
@@ -66,13 +70,20 @@ test("an image stays while it is requested, or in a drive", () => {
 
 test("a copy leaves a fifth of the node's disk free", () => {
   const disk = { freeBytes: 25 * GIB, totalBytes: 100 * GIB };
-  expect(findCdSpaceProblem(5 * GIB, disk)).toBeUndefined();
-  expect(findCdSpaceProblem(6 * GIB, disk)).toContain("free 1024 MiB");
+  expect(findCdSpaceProblem({ bytes: 5 * GIB }, disk)).toBeUndefined();
+  expect(findCdSpaceProblem({ bytes: 6 * GIB }, disk)).toContain("free 1024 MiB");
   const large = { freeBytes: 1_000 * GIB, totalBytes: 1_000 * GIB };
-  expect([findCdSpaceProblem(64 * GIB, large), findCdSpaceProblem(64 * GIB + 1, large)]).toEqual([
+  expect([findCdSpaceProblem({ bytes: 64 * GIB }, large), findCdSpaceProblem({ bytes: 64 * GIB + 1 }, large)]).toEqual([
     undefined,
     expect.stringContaining("64 GiB"),
   ]);
+});
+
+test("a standby copies the CD in the drive for as long as no pod is evicted for that", () => {
+  const disk = { freeBytes: 18 * GIB, totalBytes: 100 * GIB };
+  expect(findCdSpaceProblem({ bytes: 3 * GIB, isInserted: true }, disk)).toBeUndefined();
+  expect(findCdSpaceProblem({ bytes: 4 * GIB, isInserted: true }, disk)).toMatch(/15 %.*free 1024 MiB/);
+  expect(findCdSpaceProblem({ bytes: 1, isInserted: false }, disk)).toContain("20 %");
 });
 
 test("an ID names no other file", () => {

@@ -84,7 +84,12 @@ export function decideCdStep({ request, inserted, stored, peerStored, state, can
   return canRunAlone ? { tag: "change", id } : { tag: "wait", for: "quorum" };
 }
 
-export type CdNeed = { readonly claim: string; readonly id?: string };
+export type CdNeed = {
+  readonly claim: string;
+  readonly id?: string;
+  /** The image is in the primary's drive, so the VM is unprotected until the standby has it. */
+  readonly isInserted?: boolean;
+};
 
 /**
  * Finds the image that a replica has to get next. A standby first needs the exact content of the primary's CD. It also takes the
@@ -99,7 +104,7 @@ export function findMissingCd(
   const exact = primary === undefined ? [] : [primary.inserted ?? [], peerStored.filter(isRequested)].flat();
   const id = exact.find((each) => !stored.includes(each));
   if (id !== undefined) {
-    return { claim: claimOfCd(id), id };
+    return { claim: claimOfCd(id), id, isInserted: id === primary?.inserted };
   }
   return claim === undefined || stored.some(isRequested) ? undefined : { claim };
 }
@@ -111,19 +116,22 @@ export const listUnusedCds = (
 ): readonly string[] => stored.filter((id) => !inUse.includes(id) && claimOfCd(id) !== request.claim);
 
 /** A kubelet evicts pods when less than 15 % of the node's disk is free, and first those that use the most, like this VM's. */
-const FREE_SHARE_MIN = 0.2;
+const EVICTION_FREE_PERCENT = 15;
+/** A new CD leaves a reserve. A standby may use it, because a kubelet lets unused container images fill its disk that far. */
+const NEW_CD_FREE_PERCENT = 20;
 const CD_BYTES_MAX = 64 * 2 ** 30;
 
 /** Returns why an image must not be stored on this file system, with the fix. */
 export function findCdSpaceProblem(
-  bytes: number,
+  { bytes, isInserted }: { readonly bytes: number } & Pick<CdNeed, "isInserted">,
   disk: { readonly freeBytes: number; readonly totalBytes: number },
 ): string | undefined {
   if (bytes > CD_BYTES_MAX) {
     return "the image is larger than 64 GiB; attach it as a disk instead";
   }
-  const missingMiB = Math.ceil((bytes + FREE_SHARE_MIN * disk.totalBytes - disk.freeBytes) / 2 ** 20);
+  const percent = isInserted === true ? EVICTION_FREE_PERCENT : NEW_CD_FREE_PERCENT;
+  const missingMiB = Math.ceil((bytes + (percent / 100) * disk.totalBytes - disk.freeBytes) / 2 ** 20);
   return missingMiB > 0
-    ? `its copy would leave less than 20 % of the kubelet's disk free; free ${missingMiB} MiB there`
+    ? `its copy would leave less than ${percent} % of the kubelet's disk free; free ${missingMiB} MiB there`
     : undefined;
 }

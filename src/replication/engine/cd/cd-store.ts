@@ -68,12 +68,12 @@ export class CdStore {
   async add(need: CdNeed, source: CdSource, signal: AbortSignal): Promise<void> {
     const { uid, gid } = await this.#pinDirectory().useUntilSettled((path) => stat(path));
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants;
-    await this.#assertSpace(source.bytes);
+    await this.#assertSpace(need, source.bytes);
     try {
       await using file = await this.#pinName(PART_NAME).useUntilSettled((path) =>
         open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o440),
       );
-      const id = `${need.claim}.${await this.#fill(file, source, signal)}`;
+      const id = `${need.claim}.${await this.#fill(file, need, source, signal)}`;
       if (!isCdId(id) || id !== (need.id ?? id)) {
         throw new Error("the copy differs from the other replica's image; eject the CD, and insert it again");
       }
@@ -86,7 +86,7 @@ export class CdStore {
   }
 
   /** Returns the SHA-256 of the content. Zeros become holes, because an image may have been enlarged to its claim. */
-  async #fill(file: FileHandle, { bytes, read }: CdSource, signal: AbortSignal): Promise<string> {
+  async #fill(file: FileHandle, need: CdNeed, { bytes, read }: CdSource, signal: AbortSignal): Promise<string> {
     const hash = createHash("sha256");
     await file.truncate(bytes);
     for (let offset = 0, syncedBytes = 0; offset < bytes;) {
@@ -104,16 +104,16 @@ export class CdStore {
       if (offset - syncedBytes >= SYNC_BYTES) {
         syncedBytes = offset;
         await file.datasync();
-        await this.#assertSpace(bytes - offset); // Other VMs may be copying too.
+        await this.#assertSpace(need, bytes - offset); // Other VMs may be copying too.
       }
     }
     await file.datasync();
     return hash.digest("hex");
   }
 
-  async #assertSpace(bytes: number): Promise<void> {
+  async #assertSpace(need: CdNeed, bytes: number): Promise<void> {
     const { bavail, blocks, bsize } = await this.#pinDirectory().useUntilSettled((path) => statfs(path));
-    const problem = findCdSpaceProblem(bytes, { freeBytes: bavail * bsize, totalBytes: blocks * bsize });
+    const problem = findCdSpaceProblem({ ...need, bytes }, { freeBytes: bavail * bsize, totalBytes: blocks * bsize });
     if (problem !== undefined) {
       throw new Error(problem);
     }
