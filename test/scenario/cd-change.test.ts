@@ -137,6 +137,7 @@ test("the pod mounts the claim read-only on its node, and the status waits for t
     { spec: { volumes: [{ persistentVolumeClaim: { claimName: "two", readOnly: true } }] } },
   ]);
   expect(JSON.stringify(readObject(site.pods[0], "spec", "affinity"))).toContain("node-b");
+  expect(site.cluster.listPairs()[0]?.metadata.annotations?.["twinrun.dev/notes"]).not.toContain('"pod"');
 });
 
 test("a limit of ephemeral storage refuses a CD, whose copies would get both replicas evicted", async () => {

@@ -1,8 +1,7 @@
 /**
- * The CD pod: keeps the image of a claim open, so that the engine on its node can copy it. It mounts the claim read-only, and has no
- * token or port. The chart's policy cd-pods admits no other command.
+ * The CD pod: has the image of a claim as its standard input, so that the engine on its node can copy it. It mounts the claim
+ * read-only, and has no token or port. The chart's policy cd-pods admits no other command.
  */
-import { CD_POD_PATHS } from "../../../api/cd-drive.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { encodeGuestMetadata } from "../../../cluster/core/guest/replica-template.ts";
 import {
@@ -18,8 +17,8 @@ import { sha256 } from "../../../lib/sha.ts";
 
 export type CdPod = {
   readonly name: string;
-  /** Undefined until the pod exists. */
-  readonly uid: string | undefined;
+  /** Undefined unless the pod runs, because an engine searches all processes for it every second. */
+  readonly uid?: string | undefined;
   readonly actions: readonly Action[];
   /** Why it cannot read the claim, with the fix. */
   readonly failure?: string | undefined;
@@ -28,6 +27,7 @@ export type CdPod = {
 };
 
 const PREFIX = "twinrun-cd-";
+const DEVICE_PATH = "/dev/volume";
 const RESOURCES = { cpu: "10m", memory: "32Mi" };
 
 export const isCdPod = ({ metadata }: LauncherPod): boolean => metadata.name.startsWith(PREFIX);
@@ -43,17 +43,18 @@ export function planCdPod(context: GuestContext, claim: Claim, node: string): Cd
   const { name } = object.metadata;
   const pod = listCdPods(context.observed).find(({ metadata }) => metadata.name === name);
   if (pod === undefined) {
-    return { name, uid: undefined, actions: [{ tag: "createObject", object }], failure: context.observed.refusal };
+    return { name, actions: [{ tag: "createObject", object }], failure: context.observed.refusal };
   }
-  const known = { name, uid: pod.metadata.uid, actions: [] };
   const { waiting, terminated } = pod.status?.containerStatuses?.[0]?.state ?? { waiting: {} };
   // The container ends at once if it cannot open the image.
   if ((terminated !== undefined || waiting?.reason === "CrashLoopBackOff") && !hasEnded(pod) && !isTerminating(pod)) {
     const failure = `claim ${claim.metadata.name} has no disk.img that user 107 may read; upload an ISO with kubectl twinrun import`;
-    return { ...known, failure };
+    return { name, actions: [], failure };
   }
   return {
-    ...known,
+    name,
+    uid: waiting === undefined ? pod.metadata.uid : undefined,
+    actions: [],
     delay: waiting && [`waiting for pod ${name}`, pod.warning ?? waiting.message ?? []].flat().join(": "),
   };
 }
@@ -101,11 +102,11 @@ function encodePod({ observed, source, identity }: GuestContext, claim: Claim, n
           name: "cd",
           image: observed.settings.cdImage,
           imagePullPolicy: "IfNotPresent",
-          command: ["sh", "-c", `exec sleep infinity <${isBlock ? CD_POD_PATHS.Block : CD_POD_PATHS.Filesystem}`],
+          command: ["sh", "-c", `exec sleep infinity <${isBlock ? DEVICE_PATH : "/volume/disk.img"}`],
           resources: { requests: RESOURCES, limits: { ...RESOURCES, cpu: "100m" } },
           securityContext: CONTAINER_SECURITY,
           ...(isBlock
-            ? { volumeDevices: [{ name: "cd", devicePath: CD_POD_PATHS.Block }] }
+            ? { volumeDevices: [{ name: "cd", devicePath: DEVICE_PATH }] }
             : { volumeMounts: [{ name: "cd", mountPath: "/volume", readOnly: true }] }),
         },
       ],

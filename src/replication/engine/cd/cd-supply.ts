@@ -5,7 +5,7 @@ import type { Log } from "../../../platform/telemetry/log.ts";
 import { type CdNeed, type CdRequest, claimOfCd } from "../../core/cd-change.ts";
 import type { CdExchange } from "./cd-exchange.ts";
 import type { CdStore } from "./cd-store.ts";
-import { usePodImage } from "./pod-image.ts";
+import { listPodProcesses, usePodImage } from "./pod-image.ts";
 
 const RETRY_MS = 10_000;
 
@@ -56,7 +56,7 @@ export class CdSupply {
     if (offered !== undefined) {
       await store.add({ ...need, id: offered.id }, this.#exchange.openImage(offered), signal);
     } else if (pod !== undefined && need.id === undefined) {
-      await usePodImage(pod, (source) => store.add(need, source, signal));
+      await usePodImage(listPodProcesses(pod), (source) => store.add(need, source, signal));
     }
   }
 }

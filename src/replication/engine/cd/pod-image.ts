@@ -1,34 +1,52 @@
-/** Reads a claim's image through the CD pod (operator/core/cd/cd-pod.ts). The pod has it open, so its user may read it. */
-import { readFile } from "node:fs/promises";
-import { CD_POD_PATHS } from "../../../api/cd-drive.ts";
+/**
+ * Reads a claim's image through the CD pod (operator/core/cd/cd-pod.ts). It is that pod's standard input, so its user may read it.
+ *
+ * No call on the claim's file system is synchronous. An ISO is often on a file server, whose failure must not stop this engine.
+ */
+import { open, readFile } from "node:fs/promises";
 import { listProcesses, parsePodUid } from "../../../platform/linux/linux-process.ts";
-import { isOpenDisk } from "../../../platform/linux/pod-descriptors.ts";
-import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
+import { O_PATH } from "../../../platform/linux/pinned-path.ts";
+import { isOpenIn } from "../../../platform/linux/pod-descriptors.ts";
+import { allocateAligned, type OpenedDisk, openForReading } from "../../../platform/memory/block-device.ts";
 import type { CdSource } from "./cd-store.ts";
 
 const READ_BYTES = 256 * 1024;
 /** Where the first volume descriptor of ISO 9660 or UDF has its identifier. */
 const IDENTIFIER_OFFSET = 32_769;
 
-async function findImagePath(pod: string): Promise<string | undefined> {
+/** Yields the newest first. */
+export async function* listPodProcesses(pod: string): AsyncIterable<number> {
   for (const pid of listProcesses().toReversed()) {
-    const cgroups = await readFile(`/proc/${pid}/cgroup`, "utf8").catch(() => "");
-    const paths = parsePodUid(cgroups) === pod ? Object.values(CD_POD_PATHS) : [];
-    const found = paths.map((path) => `/proc/${pid}/root${path}`).find(isOpenDisk);
-    if (found !== undefined) {
-      return found;
+    if (parsePodUid(await readFile(`/proc/${pid}/cgroup`, "utf8").catch(() => "")) === pod) {
+      yield pid;
     }
   }
-  return undefined;
 }
 
-/** Passes the image to `use`, unless the pod has not opened it yet. Rejects if it is no CD, like a volume that was never filled. */
-export async function usePodImage(pod: string, use: (source: CdSource) => Promise<void>): Promise<void> {
-  const path = await findImagePath(pod);
-  if (path === undefined) {
-    return;
+/** Undefined unless the process has a file or block device open as its standard input. */
+async function openInput(pid: number): Promise<OpenedDisk | undefined> {
+  await using pin = await open(`/proc/${pid}/fd/0`, O_PATH).catch(() => undefined); // The process may have ended.
+  if (pin === undefined) {
+    return undefined;
   }
-  const opened = await openForReading(path);
+  const [path, stats] = [`/proc/self/fd/${pin.fd}`, await pin.stat()];
+  return (stats.isFile() || stats.isBlockDevice()) && isOpenIn(pid, path) ? await openForReading(path) : undefined;
+}
+
+/** Passes the image to `use`, unless no process has opened it yet. Rejects if it is no CD, like a volume that was never filled. */
+export async function usePodImage(
+  pids: AsyncIterable<number> | Iterable<number>,
+  use: (source: CdSource) => Promise<void>,
+): Promise<void> {
+  for await (const pid of pids) {
+    const opened = await openInput(pid);
+    if (opened !== undefined) {
+      return useImage(opened, use);
+    }
+  }
+}
+
+async function useImage(opened: OpenedDisk, use: (source: CdSource) => Promise<void>): Promise<void> {
   await using file = opened.file;
   const buffer = allocateAligned(READ_BYTES);
   const read = async (offset: number): Promise<Buffer> =>
