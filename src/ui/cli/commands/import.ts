@@ -188,7 +188,7 @@ async function importIso(session: ImportSession, namespace: string, source: Imag
   terminal.print([`persistentvolumeclaim/${volume.claim} created`]);
   terminal.log(
     `insert it into a protected VM with \`${formatResizeCommand(ANY_VM, `--insert-cd ${volume.claim}`)}\`, ` +
-      `or select it on the console's page Create a VM`,
+      `attach it with \`--cd cd=${volume.claim}\`, or select it on the console's page Create a VM`,
   );
   return 0;
 }
