@@ -13,11 +13,11 @@ import { kubectl, twinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { savePodLogs } from "../pod-logs.ts";
 import { writeWindowsDisk } from "../windows-machine.ts";
-import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
+import { ClusterWitness, describeOnCluster, type FaultContext, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const guest = { name: "player", address: "10.77.0.84" };
 const ref = { kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), namespace: tenantNamespace, name: guest.name };
-const waitMs = faultMsMax / 2;
+const waitMs = faultMsMax / 3;
 
 describeOnCluster(import.meta.filename)("CD changes", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-cd-"));
@@ -30,17 +30,29 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
   const run = async (line: string): Promise<void> =>
     log(await twinrun(platform, ...line.split(" "), "-n", tenantNamespace));
   const runInGuest = (line: string): Promise<string> => queryGuest(platform.lab, guest, line, waitMs);
-  const move = (command: string): Promise<unknown> =>
+  const move = (command: "failover" | "switchover"): Promise<unknown> =>
     witness.injectAndRecover({
       what: command,
-      inject: () => run(`${command} player --yes --timeout 4m`),
+      inject: () => run(`${command} player --timeout 2m${command === "failover" ? " --yes" : ""}`),
       ends: "elsewhere",
     });
 
+  const readCd = (): Promise<string> => runInGuest("read-cd");
+
   /** After a change, QEMU first reports an empty drive and then a new medium. This guest has no udev that would poll past both. */
-  async function readCd(attempts = 3): Promise<string> {
-    const response = await runInGuest("read-cd");
-    return response === "no CD" && attempts > 1 ? readCd(attempts - 1) : response;
+  async function readNewCd(attempts = 3): Promise<string> {
+    const response = await readCd();
+    return response === "no CD" && attempts > 1 ? readNewCd(attempts - 1) : response;
+  }
+
+  /** Returns the distinct results of the reads that a guest makes without a pause before, during and after a fault. */
+  async function playCdDuring(fault: () => Promise<unknown>): Promise<readonly string[]> {
+    await runInGuest("play-cd");
+    await fault();
+    await runInGuest("rest");
+    const [count, ...results] = (await runInGuest("played")).split(" ");
+    log(`the guest has read the CD ${count ?? ""} times`);
+    return results;
   }
 
   async function importCd(name: keyof typeof sums, bytes: number, node: string): Promise<void> {
@@ -95,12 +107,13 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
     "a guest reads two CDs in turn, and the second again after a failover",
     async () => {
       expect(await readCd()).toBe("no CD");
-      await run("resize player --insert-cd first --timeout 4m");
-      expect(await readCd()).toBe(sums.first);
+      await run("resize player --insert-cd first --timeout 2m");
+      expect(await readNewCd()).toBe(sums.first);
       expect(await runInGuest("unmount-cd")).toBe("done");
-      await run("resize player --insert-cd second --timeout 4m");
-      expect(await readCd()).toBe(sums.second);
-      await move("failover");
+      await run("resize player --insert-cd second --timeout 2m");
+      expect(await readNewCd()).toBe(sums.second);
+      await platform.waitUntilReady(guest.name, waitMs);
+      expect(await playCdDuring(() => move("failover"))).toEqual([sums.second]);
       expect([await readCd(), await runInGuest("boot")]).toEqual([sums.second, boot]);
       expect(await kubectl(platform, "get", "pods", "-n", tenantNamespace, "-o", "name")).not.toContain("twinrun-cd-");
     },
@@ -108,15 +121,21 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
   );
 
   test(
-    "a mounted CD stays in the drive, also in a failover, and changes once it is unmounted",
+    "a mounted CD stays in the drive, also in a power loss, and changes once it is unmounted",
     async () => {
-      await expect(run("resize player --insert-cd first --timeout 4m")).rejects.toThrow(/has locked the tray/);
+      await expect(run("resize player --insert-cd first --timeout 2m")).rejects.toThrow(/has locked the tray/);
       // The present standby has got the second CD from the primary, without a pod.
-      await move("failover");
-      expect(await readCd()).toBe(sums.second);
+      const inject = async ({ primary }: FaultContext): Promise<void> => {
+        await platform.lab.powerOff(primary);
+        await witness.waitForReplies();
+        await platform.lab.powerOn(primary);
+      };
+      const losePower = (): Promise<unknown> =>
+        witness.injectAndRecover({ what: "a power loss", inject, ends: "elsewhere" });
+      expect(await playCdDuring(losePower)).toEqual([sums.second]);
       expect(await runInGuest("unmount-cd")).toBe("done");
       await waitForCd("first");
-      expect([await readCd(), await runInGuest("unmount-cd")]).toEqual([sums.first, "done"]);
+      expect([await readNewCd(), await runInGuest("unmount-cd")]).toEqual([sums.first, "done"]);
     },
     faultMsMax,
   );
@@ -124,14 +143,17 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
   test(
     "a new engine finds the CD, and ejects it on both replicas",
     async () => {
-      const inject = ({ primary }: { readonly primary: string }): Promise<void> =>
-        deletePods(platform, component("agent"), primary);
-      await witness.injectAndRecover({ what: "a new agent", inject, ends: "anywhere" });
+      for (const role of ["standby", "primary"] as const) {
+        const inject = (context: FaultContext): Promise<void> =>
+          deletePods(platform, component("agent"), context[role]);
+        await witness.injectAndRecover({ what: `a new agent of the ${role}`, inject, ends: "anywhere" });
+      }
       expect([await readCd(), await runInGuest("unmount-cd")]).toEqual([sums.first, "done"]);
-      await run("resize player --eject-cd --timeout 4m");
-      expect(await readCd()).toBe("no CD");
+      await run("resize player --eject-cd --timeout 2m");
+      expect(await readNewCd()).toBe("no CD");
+      await platform.waitUntilReady(guest.name, waitMs);
       await move("switchover");
-      expect(await readCd()).toBe("no CD");
+      expect(await readNewCd()).toBe("no CD");
     },
     faultMsMax,
   );
@@ -144,7 +166,7 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
       for (const claimName of ["first", "second"] as const) {
         await platform.cluster.patch(ref, { spec: { hardware: { cdDrive: { claimName } } } });
         await waitForCd(claimName);
-        expect([await readCd(), await runInGuest("unmount-cd")]).toEqual([sums[claimName], "done"]);
+        expect([await readNewCd(), await runInGuest("unmount-cd")]).toEqual([sums[claimName], "done"]);
       }
       await move("switchover");
       expect([await readCd(), await runInGuest("boot")]).toEqual([sums.second, boot]);
@@ -158,7 +180,7 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
     async () => {
       await kubectl(platform, "delete", "pvc", "second", "-n", tenantNamespace, "--timeout=2m");
       const { standby } = await witness.readContext();
-      await run("failover player --yes --timeout 4m");
+      await run("failover player --yes --timeout 2m");
       await platform.waitForProtectedVm(
         guest.name,
         (vm) => isReady(vm) && vm.status?.primary?.node === standby,

@@ -6,6 +6,7 @@
 #   set-variable TEXT, variable    a non-volatile UEFI variable
 #   keygen, keys                   creates RSA keys until "rest"; prints the numbers of good and failed ones
 #   read-cd, unmount-cd            mounts the CD, and prints the SHA-1 of its file "data", past the cache
+#   play-cd, played                reads the CD until "rest"; prints the number of reads, and then their distinct results
 #   secure-boot, tpm-clock, clock-source
 owner=40000001 null=40000007 sealed=81000002 password="00000009 40000009 0000 00 0000"
 vendor=6f1c3e52-8d0a-4b7e-9c41-2a5d7e90b3f6
@@ -48,6 +49,13 @@ unseal() {
   echo "${response:12:$((2 * 0x${response:8:4}))}0a" | xxd -r -p
 }
 
+read_cd() {
+  mkdir -p /cd && { [ -e /cd/data ] || mount -t iso9660 -o ro /dev/sr0 /cd 2>/dev/null; } && echo 3 >/proc/sys/vm/drop_caches &&
+    sum=$(sha1sum </cd/data) && echo "${sum%% *}" || echo "no CD"
+}
+
+play_cd() { read_cd >>/tmp/played; }
+
 create_key() {
   template=0001000b00040472000000100010080000000000$(sized "$(printf %04x $RANDOM)")
   if try_tpm 8002 00000131 $null "$password" 000400000000 "$(sized "$template")" 0000 00000000 &&
@@ -75,10 +83,9 @@ case $act in
   variable) dd if="/efi/Lab$(count_variables)-$vendor" 2>/dev/null | tail -c +5 | grep . || echo "failed: no variable" ;;
   keygen) open_tpm && : >/tmp/keys && until_rest create_key && echo done ;;
   keys) echo "$(grep -c good /tmp/keys) $(grep -c failed /tmp/keys)" ;;
-  read-cd)
-    mkdir -p /cd && { [ -e /cd/data ] || mount -t iso9660 -o ro /dev/sr0 /cd 2>/dev/null; } && echo 3 >/proc/sys/vm/drop_caches &&
-      sha1sum </cd/data | cut -d ' ' -f 1 || echo "no CD"
-    ;;
+  read-cd) read_cd ;;
+  play-cd) : >/tmp/played && until_rest play_cd && echo done ;;
+  played) echo $(wc -l </tmp/played) $(sort -u /tmp/played) ;;
   unmount-cd) umount /cd && echo done || echo failed ;;
   secure-boot) cat /efi/SecureBoot-* 2>/dev/null | xxd -p | grep -c '01$' ;;
   tpm-clock) open_tpm && tpm 8001 00000181 && echo $((0x${response:0:16})) ;; # ReadClock, in milliseconds
