@@ -13,8 +13,8 @@ test.each(Object.entries(REFERENCE_PAGES))("%s is current (run make generate)", 
 });
 
 test("config/reference/annotations.yaml lists exactly the keys that the product uses", () => {
-  // The API version, a signer, an event source, an OpenTelemetry scope and a finalizer.
-  const otherNames = ["v1alpha1", "node", "operator", "prober", "protection"];
+  // The API version, a signer, an event source, an OpenTelemetry scope, a finalizer and a readiness gate.
+  const otherNames = ["v1alpha1", "node", "operator", "prober", "protection", "serves-clients"];
   const used = productText.match(/(?<=twinrun[.]dev\/)[a-z0-9-]+/g);
   const listed = read("docs/reference/annotations.md").text.match(/(?<=^[|] `twinrun[.]dev\/)[a-z0-9-]+/gm) ?? [];
   expect([...listed, ...otherNames].toSorted()).toEqual([...new Set(used)].toSorted());
