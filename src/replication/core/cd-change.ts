@@ -96,6 +96,7 @@ export type CdNeed = {
  * primary's copy of a requested claim, in case the claim was written to after it had read it itself.
  */
 export function findMissingCd(
+  // Stryker disable next-line ArrayDeclaration: only images of the requested claim count
   { request, stored, peerStored = [] }: Pick<CdFacts, "request" | "stored" | "peerStored">,
   primary: { readonly inserted: string | undefined } | undefined,
 ): CdNeed | undefined {
@@ -104,6 +105,7 @@ export function findMissingCd(
   const exact = primary === undefined ? [] : [primary.inserted ?? [], peerStored.filter(isRequested)].flat();
   const id = exact.find((each) => !stored.includes(each));
   if (id !== undefined) {
+    // Stryker disable next-line OptionalChaining: only a standby needs an exact image
     return { claim: claimOfCd(id), id, isInserted: id === primary?.inserted };
   }
   return claim === undefined || stored.some(isRequested) ? undefined : { claim };
