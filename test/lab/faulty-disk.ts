@@ -183,7 +183,8 @@ function listArguments({ store, path, socket }: DaemonPaths): string[] {
     ...["--object", "throttle-group,id=pace"],
     ...["--blockdev", "driver=throttle,node-name=good,throttle-group=pace,file=store,discard=unmap"],
     ...["--blockdev", "driver=raw,node-name=top,file=good,discard=unmap"],
-    ...["--chardev", `socket,id=monitor,path=${socket},server=on,wait=off`, "--monitor", "chardev=monitor"],
+    // With wait=off, the daemon hangs if the connection arrives while it moves the monitor to its I/O thread.
+    ...["--chardev", `socket,id=monitor,path=${socket},server=on,wait=on`, "--monitor", "chardev=monitor"],
     ...["--export", `type=fuse,id=export,node-name=top,mountpoint=${path},writable=on`],
   ];
 }
