@@ -52,6 +52,7 @@ const [nodeA, nodeB, quorum, witness] = [
 ] as const;
 
 const cleanups: (() => unknown)[] = [];
+const opened: TlsCredentials[] = [];
 let messages: string[] = [];
 const record = (_fields: object, message: string): void => void messages.push(message);
 const log: Log = { ...silentLog, warn: record, child: () => log };
@@ -63,6 +64,7 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) {
     await cleanup();
   }
+  opened.splice(0).forEach((credentials) => credentials.close());
   messages = [];
 });
 
@@ -97,8 +99,8 @@ async function joinTo(invitation: string, directory = makeDirectory()): Promise<
 }
 
 async function openCredentials(files: TlsFiles): Promise<TlsCredentials> {
-  const credentials = await TlsCredentials.open(files, 20);
-  cleanups.push(() => credentials.close());
+  const credentials = await TlsCredentials.open(files, DAY_MS);
+  opened.push(credentials);
   return credentials;
 }
 
@@ -116,10 +118,16 @@ async function listen(files: TlsFiles, renewal = client(files)): Promise<number>
   return listener.port;
 }
 
-const client = (files: TlsFiles, ...ports: number[]): CertificateRenewal =>
-  openFileRenewal(files, { listServers: () => ports.map((port) => ({ host, port })), log });
+type Renewal = Pick<CertificateRenewal, "run" | "serve">;
 
-const issuerOf = async (ca: string, ...ports: number[]): Promise<CertificateRenewal> =>
+/** A real server loads its renewed files between two rounds. Here a round follows at once, so each one ends with that. */
+function client(files: TlsFiles, ...ports: number[]): Renewal {
+  const renewal = openFileRenewal(files, { listServers: () => ports.map((port) => ({ host, port })), log });
+  const reload = (): Promise<unknown> => Promise.all(opened.map((credentials) => credentials.reload()));
+  return { serve: renewal.serve, run: () => renewal.run().finally(reload) };
+}
+
+const issuerOf = async (ca: string, ...ports: number[]): Promise<Renewal> =>
   client(await issueCertificate(ca, { identity: nodeA }), ...ports);
 
 function dial(files: TlsFiles, port: number, options: ConnectionOptions = {}): TLSSocket {
