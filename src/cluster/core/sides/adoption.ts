@@ -46,6 +46,10 @@ const SETTLE_MS = 3_000;
 export const isUnmanagedVmi = ({ metadata }: Vmi, guest: string): boolean =>
   metadata.annotations?.[vmiAnnotations.guest] !== guest;
 
+/** Deletes a VMI of the guest. An unmanaged one stays, because it may run the user's VM. */
+export const planManagedEnd = (vmi: Vmi | undefined, guest: string, reason: string): readonly Action[] =>
+  vmi === undefined || isUnmanagedVmi(vmi, guest) ? [] : planInstanceEnd(vmi, reason);
+
 /** Finds an instance of the VirtualMachine that runs, but not as a side of the guest. */
 export function findUnmanagedVmi({ vmis, protectedVm }: Observed, source: GuestSource, guest: string): Vmi | undefined {
   const name = source.virtualMachine?.metadata.name;

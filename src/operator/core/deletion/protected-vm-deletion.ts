@@ -23,6 +23,7 @@ import {
   isMarkedForHalt,
   mayHaveGuest,
   planHalt,
+  planManagedEnd,
   planNoRestart,
   planStoppedRelease,
   isReserved,
@@ -34,13 +35,7 @@ import { hasJustLostPair, isPairLost, describePairLoss } from "../../../cluster/
 import { wasDeleting, wasStalled } from "../../../cluster/core/guest/recorded-state.ts";
 import { isVmReplaced, readAdoptingGuest } from "../../../cluster/core/guest/replaced-vm.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
-import {
-  type Action,
-  deleteInstance,
-  type Observed,
-  planInstanceEnd,
-  type PlannedEvent,
-} from "../../../cluster/core/guest/plan-types.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { findDisplacedOriginWait } from "../../../cluster/core/sides/override-loser.ts";
 import { findLostVolume } from "../../../cluster/core/sides/owner-volumes.ts";
@@ -379,9 +374,8 @@ function planReleaseAsStopped({ guest }: Observed, { vmi }: PairSide, vm: Virtua
     return remove([halt], "the VirtualMachine is released as Halted");
   }
   // With another strategy KubeVirt would create the next VMI.
-  const isLeftOver =
-    vmi !== undefined && isFinal(vmi) && !isUnmanagedVmi(vmi, guest) && vm.spec?.runStrategy === "Manual";
-  const actions = isLeftOver ? planInstanceEnd(vmi, "the VM is stopped") : [];
+  const isLeftOver = vmi !== undefined && isFinal(vmi) && vm.spec?.runStrategy === "Manual";
+  const actions = isLeftOver ? planManagedEnd(vmi, guest, "the VM is stopped") : [];
   return actions.length === 0 ? undefined : remove(actions, "deleting the stopped VM's last VMI");
 }
 
@@ -446,10 +440,8 @@ function planRelease(view: PairView, own: PairSide): DeletionStep {
 
 /** Ends a VMI that no engine ever attached to: it is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
 function planUnstarted({ guest }: Observed, view: PairView, { vmi }: PairSide, vm: VirtualMachine): DeletionStep {
-  const isOurs = vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
-  const action =
-    planNoRestart(vm) ?? (isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view));
-  return remove([action], "deleting the objects created so far");
+  const [end] = planManagedEnd(vmi, guest, "it was never started, and is paused");
+  return remove([planNoRestart(vm) ?? end ?? deletePair(view)], "deleting the objects created so far");
 }
 
 const hasFailedBack = ({ previous }: Observed<"previous">): boolean =>

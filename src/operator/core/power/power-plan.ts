@@ -31,15 +31,9 @@ import {
   RESET_DELAY_SECONDS_MAX,
 } from "../../../cluster/core/objects/delayed-reset.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
-import {
-  type Action,
-  deleteInstance,
-  type Observed,
-  type PlannedEvent,
-} from "../../../cluster/core/guest/plan-types.ts";
-import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { checkRestart, type RestartCheck } from "../../../cluster/core/sides/start-check.ts";
-import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
+import { planManagedEnd } from "../../../cluster/core/sides/adoption.ts";
 import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
 import {
   hasLasted,
@@ -360,7 +354,7 @@ function planVmiDeletions(input: PowerInput, power: PairPower): readonly Action[
   }
   return view.sides
     .filter((side) => mayDelete(input, side, power))
-    .flatMap((side) => planDelete(observed, side, "the VM is stopped"));
+    .flatMap((side) => planManagedEnd(side.vmi, observed.guest, "the VM is stopped"));
 }
 
 function planShutdown({ observed, view }: PowerInput): readonly Action[] {
@@ -370,7 +364,7 @@ function planShutdown({ observed, view }: PowerInput): readonly Action[] {
   }
   return [
     ...(isPaused(side) ? [command(side, "unpause")] : []),
-    ...planDelete(observed, side, "its guest OS is to shut down"),
+    ...planManagedEnd(side.vmi, observed.guest, "its guest OS is to shut down"),
   ];
 }
 
@@ -384,9 +378,6 @@ function mayDelete({ observed, view }: PowerInput, side: PairSide, { since, stop
     ? hasLiveInstance(side) && isOverdue
     : hasSideStopped(view, side) || isSideDown(side) || isOverdue;
 }
-
-const planDelete = ({ guest }: Observed<"guest">, { vmi }: PairSide, reason: string): readonly Action[] =>
-  vmi === undefined || isTerminating(vmi) || isUnmanagedVmi(vmi, guest) ? [] : [deleteInstance(vmi, reason)];
 
 /** Completes "the VM is stopped". */
 function formatCause({ observed, hold }: PowerInput, { stoppedBy }: PairPower): string {
