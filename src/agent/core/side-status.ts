@@ -31,6 +31,8 @@ export type SideView = {
   readonly links: readonly string[];
   /** Null while no engine reports. */
   readonly report: EngineReport | null;
+  /** The latest report that this agent has received. An engine exits just after its last one, which may never have been written. */
+  readonly lastReport?: Pick<EngineReport, "content"> | undefined;
   /** Whether this node has stored a record of the replica's volumes. Only set while no engine reports. */
   readonly hasReplicaRecord?: boolean | undefined;
   /** The fault that changed last comes first. */
@@ -174,10 +176,11 @@ function planOverride(
  * predecessor, so Consistent is repeated only by a node that has the replica's record.
  */
 function planContent(
-  { report, hasReplicaRecord }: SideView,
+  { report, lastReport, hasReplicaRecord }: SideView,
   before: SideStatus | undefined,
 ): Pick<SideStatus, "content"> {
-  const repeated = hasReplicaRecord === true || before?.content?.state !== "Consistent" ? before?.content : undefined;
+  const { content } = lastReport ?? before ?? {};
+  const repeated = hasReplicaRecord === true || content?.state !== "Consistent" ? content : undefined;
   return omitUndefined({ content: report === null ? repeated : report.content });
 }
 

@@ -64,6 +64,9 @@ describeOnCluster(import.meta.filename).each(["with", "without"])("%s a witness 
       confirmed.set(vm.name, await write(vm, 0));
     }
     await inTenant("stop", ledger.name, "--yes");
+    // The VM can stay stopped only if both replicas have reported a clean stop, which a stalled host may miss.
+    const { replicas = [] } = (await platform.readProtectedVm(ledger.name))?.status ?? {};
+    expect(replicas).toMatchObject(twoServers.nodes.map(() => ({ content: { isCleanStop: true } })));
     if (!hasWitnessNode) {
       present(platform.lab.plane.findHost(lost), "the control plane").backUp(backupPath());
     }
