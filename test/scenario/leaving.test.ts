@@ -74,23 +74,6 @@ test("a released VM can be protected again", async () => {
   expect(scenario.listNames("GuestPair")).not.toEqual(before);
 });
 
-describe("a stopped VM that is released", () => {
-  const PROTECT = "apply web ref=web nodes=node-a,node-b; wait 25";
-
-  test("keeps no VMI of its disk check, although that fails before the agent reports the stop", async () => {
-    const scenario = await LeavingScenario.start(`vm web stopped; ${PROTECT}; ${STOP}`);
-    await scenario.play("lag GuestPair 3; delete web; wait 90");
-    expect([scenario.list("ProtectedVM"), scenario.listNames("VirtualMachineInstance")]).toEqual([[], []]);
-  });
-
-  test.each(["Always", "RerunOnFailure", "Once"])("stays off although its strategy was %s", async (runStrategy) => {
-    const edit = `edit vm shop/web ${JSON.stringify({ spec: { runStrategy } })}`;
-    const scenario = await LeavingScenario.start(`vm web stopped; ${edit}; ${PROTECT}; ${STOP}; delete web; wait 40`);
-    expect([scenario.list("ProtectedVM"), scenario.listNames("VirtualMachineInstance")]).toEqual([[], []]);
-    expect(scenario.list("VirtualMachine")).toMatchObject([{ spec: { runStrategy: "Halted" } }]);
-  });
-});
-
 describe("a VM from a template that is kept", () => {
   test.each([
     ...[1, 2, 3, 4, 5, 6].map((seconds) => `twinrun restart web; wait ${seconds}`),

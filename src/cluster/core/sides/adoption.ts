@@ -276,14 +276,20 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
   return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
-/** Makes the undo patch of a stopped VM end in Halted, because its original strategy would boot it. Undefined once done. */
-export function planStoppedRelease(virtualMachine: VirtualMachine): Action | undefined {
-  const original = parseJsonObject(virtualMachine.metadata.annotations?.[ORIGINAL_ANNOTATION]);
-  const annotations = { [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(original), runStrategy: "Halted" }) };
-  return autoStarts(asObject(original))
-    ? patchVirtualMachine(virtualMachine, { metadata: { annotations } })
-    : undefined;
+const readUndoPatch = ({ metadata }: VirtualMachine): Json => asObject(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]));
+
+function patchUndoStrategy(virtualMachine: VirtualMachine, runStrategy: string): Action {
+  const undo = JSON.stringify({ ...omitRunning(readUndoPatch(virtualMachine)), runStrategy });
+  return patchVirtualMachine(virtualMachine, { metadata: { annotations: { [ORIGINAL_ANNOTATION]: undo } } });
 }
+
+/** Makes the undo patch of a stopped VM end in Halted, because its original strategy would boot it. Undefined once done. */
+export const planStoppedRelease = (virtualMachine: VirtualMachine): Action | undefined =>
+  autoStarts(readUndoPatch(virtualMachine)) ? patchUndoStrategy(virtualMachine, "Halted") : undefined;
+
+/** Takes {@link planStoppedRelease} back for a VM that was started since, because Halted would stop it. Undefined once done. */
+export const planRunningRelease = (virtualMachine: VirtualMachine): Action | undefined =>
+  readUndoPatch(virtualMachine)["runStrategy"] === "Halted" ? patchUndoStrategy(virtualMachine, "Manual") : undefined;
 
 /** True once {@link planHalt} has begun. */
 export const isMarkedForHalt = ({ virtualMachine }: Observed<"virtualMachine">): boolean =>

@@ -25,6 +25,7 @@ import {
   planHalt,
   planManagedEnd,
   planNoRestart,
+  planRunningRelease,
   planStoppedRelease,
   isReserved,
   planVmRestore,
@@ -318,8 +319,11 @@ function planHandBack(observed: Observed, view: PairView): DeletionStep {
   }
   const virtualMachine = isConverted ? undefined : findAdoptedVm(observed);
   const own = isConverted ? findSurvivingSide(observed, view) : findVmSide(view);
-  if (own === undefined || own.report?.role === "released" || (!isConverted && virtualMachine === undefined)) {
+  if (own === undefined || (!isConverted && virtualMachine === undefined)) {
     return planPairDeletion(view);
+  }
+  if (own.report?.role === "released") {
+    return planReleaseAsRunning(view, virtualMachine);
   }
   const stopped = planStopped(observed, view, own, virtualMachine);
   if (stopped !== undefined) {
@@ -353,7 +357,7 @@ function planStopped(
     return handBack(own.node, "waiting for the VM to stop or restart");
   }
   if (!view.hasShutDown) {
-    return isStopRequested(view) && !view.isNew ? handBack(own.node, "waiting for the VM to stop") : undefined;
+    return planWithoutShutdown(observed, view, own, vm);
   }
   const last = findLastOwner(view);
   if (view.isNew || last === own.node) {
@@ -367,8 +371,24 @@ function planStopped(
   return mayDiscard(observed) ? planDiscard(observed, view) : handBack(own.node, message);
 }
 
+/** No replica reports the shutdown of a VM that has been stopped since its protection began. */
+function planWithoutShutdown(observed: Observed, view: PairView, own: PairSide, vm: VirtualMachine | undefined): DeletionStep | undefined {
+  if (view.isNew) {
+    return vm !== undefined && isStoppedBySpec(observed) ? planReleaseAsStopped(observed, own, vm) : undefined;
+  }
+  return isStopRequested(view) ? handBack(own.node, "waiting for the VM to stop") : undefined;
+}
+
+function planReleaseAsRunning(view: PairView, vm: VirtualMachine | undefined): DeletionStep {
+  const patch = vm && planRunningRelease(vm);
+  return patch === undefined ? planPairDeletion(view) : remove([patch], "the VirtualMachine is released as Manual");
+}
+
 /** Keeps the VirtualMachine from booting, and removes the ended VMI of its disk check. Undefined once both are done. */
 function planReleaseAsStopped({ guest }: Observed, { vmi }: PairSide, vm: VirtualMachine): DeletionStep | undefined {
+  if (vmi !== undefined && isUnmanagedVmi(vmi, guest) && mayHaveGuest(vmi)) {
+    return undefined; // It runs the user's VM, which Halted would stop.
+  }
   const halt = planStoppedRelease(vm);
   if (halt !== undefined) {
     return remove([halt], "the VirtualMachine is released as Halted");
