@@ -142,3 +142,31 @@ test.each([
   await jest.advanceTimersByTimeAsync(1_000);
   expect(post.mock.contexts[0]).toMatchObject({ side: { isImpaired: false } });
 });
+
+/** Returns whether the state machine counts as impaired when it learns of the link's loss. */
+function loseLink(link: string): boolean {
+  const post = jest.spyOn(SideMachine.prototype, "post").mockClear();
+  linksOptions.onDown(link, "unreachable");
+  expect(post).toHaveBeenLastCalledWith({ tag: "linkDown", link, by: "unreachable" });
+  return (post.mock.contexts[0] as SideMachine).side.isImpaired;
+}
+
+test("an uplink that works does not hide a lost port, which only the agent sees", () => {
+  engine.receiveAgentMessage({ tag: "health", isImpaired: true, sources: { configured: ["lo"], derived: [] } });
+  expect(loseLink("one")).toBe(true);
+});
+
+test("the engine reads no uplink that its agent has not named, or has withdrawn", () => {
+  expect(loseLink("one")).toBe(false);
+  engine.receiveAgentMessage({ tag: "health", isImpaired: false, sources: { configured: ["missing0"], derived: [] } });
+  engine.receiveAgentMessage({ tag: "health", isImpaired: false, sources: { configured: [], derived: [] } });
+  expect(loseLink("two")).toBe(false);
+});
+
+test("the loss of an uplink counts for the last link too, although an outdated update has come between", () => {
+  const health = { tag: "health", isImpaired: false, sources: { configured: ["missing0"], derived: [] } } as const;
+  engine.receiveAgentMessage(health);
+  expect(loseLink("one")).toBe(true);
+  engine.receiveAgentMessage(health);
+  expect(loseLink("two")).toBe(true);
+});

@@ -4,7 +4,12 @@ import { NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { known } from "../../lib/known.ts";
 import { type ServerFacts, viewOldServer } from "./server-checks.ts";
-import { planServerRecovery, type ServerRecoveryPlan } from "./server-recovery-plan.ts";
+import {
+  explainNeed,
+  explainOverrideRisks,
+  planServerRecovery,
+  type ServerRecoveryPlan,
+} from "./server-recovery-plan.ts";
 import type { ServerVolume } from "./server-volumes.ts";
 
 const NOW_MS = Date.parse("2026-01-01T12:00:00Z");
@@ -241,4 +246,88 @@ test.each<[string, Changes]>([
   ["a link to a third server", { hasLeft: true, survivor: { links: [{ alive: true }] } }],
 ])("%s is no sign of life", (_, changes) => {
   expect(plan(changes).tag).toBe("possible");
+});
+
+describe("before the confirmation the user reads", () => {
+  const quorum = (status: string, more: Json = {}): Json => ({
+    conditions: [{ type: "QuorumReachable", status, ...more }],
+  });
+  const vault = (seconds: number): Json => ({ disasterRecovery: { points: [{ number: 7, at: ago(seconds) }] } });
+  const COPY = "Its copy on node-b was last reported as Consistent as of 2026-01-01T11:50:00Z, 10m old.";
+  const UNDATED = "Its copy on node-b was last reported as Consistent, of Unknown age.";
+  const OVERRIDE = "OVERRIDE starts it from that copy, and all later writes are LOST.";
+  const UNLESS = "Unless the quorum lets it start there, an";
+  const RESTORE = "kubectl twinrun restore web 7 -n shop returns to that afterwards.";
+
+  test.each<[string, Changes]>([
+    ["runs on node-b.", RUNS],
+    ["is not running, and its copy on node-b is Unknown.", { content: null }],
+    ["has NO usable copy on node-b, which is Empty since 2026-01-01T11:50:00Z.", { content: { state: "Empty" } }],
+    [`is down. ${COPY} An ${OVERRIDE}`, { survivor: quorum("True") }],
+    [`is down. ${COPY} ${UNLESS} ${OVERRIDE}`, { survivor: quorum("False") }],
+    [
+      `is stopped, and is STARTED. ${COPY} ${UNLESS} ${OVERRIDE}`,
+      { ...STOPPED_ALONE, survivor: { ...ENDED, ...quorum("True") } },
+    ],
+    [`is down. It runs on node-b once the quorum agrees. ${COPY}`, { content: { hasAllCommits: true } }],
+    [
+      `is stopped, and stays so. ${COPY} Whether node-a has later writes is Unknown: they would be LOST.`,
+      { ...STOPPED, store: {} },
+    ],
+    [`is down. ${COPY} ${UNLESS} ${OVERRIDE}`, { status: vault(600) }],
+    [
+      `is down. ${COPY} ${UNLESS} ${OVERRIDE} Its vault has a NEWER copy, as of ${ago(599)}: ${RESTORE}`,
+      { status: vault(599) },
+    ],
+    [
+      `is down. ${UNDATED} ${UNLESS} OVERRIDE starts it from that copy, and all writes that it lacks are LOST. ` +
+        `Its vault has a copy, as of ${ago(900)}: ${RESTORE}`,
+      { status: vault(900), content: { time: null } },
+    ],
+  ])("that the VM %s (%#)", (line, changes) => {
+    const result = plan(changes);
+    expect(result.needs.map((need) => explainNeed(buildFacts(changes), result, need))).toEqual([`shop/web ${line}`]);
+  });
+
+  test.each<[Changes, readonly string[]]>([
+    [{ survivor: quorum("True") }, ["The quorum responds."]],
+    [{ survivor: quorum("Unknown") }, ["Whether the quorum responds is Unknown"]],
+    [{}, ["Whether the quorum responds is Unknown"]],
+    [
+      { survivor: quorum("False", { reason: "Unreachable", message: "no route" }) },
+      ["The quorum has a problem: no route. No VM can"],
+    ],
+    [
+      { facts: { loss: { store: { tag: "unknown", why: "denied" } } } },
+      ["Unknown", "The state of the pair store is Unknown: denied."],
+    ],
+    [
+      { store: {} },
+      [
+        "on node-b waits for node-a.",
+        "OVERRIDE: node-b decides alone, without node-a and without the witness. Decisions",
+      ],
+    ],
+    [
+      { store: { witness: { problem: "no route" } } },
+      ["waits (no route). Fix that instead", "node-a has made alone are lost"],
+    ],
+  ])("the state of the quorum (%#)", (changes, parts) => {
+    const lines = ["The control plane responds.", ...parts];
+    expect(plan(changes).explains).toEqual(lines.map((part) => expect.stringContaining(part)));
+  });
+
+  const RISKS = ["may also lack some earlier writes", "If node-a still runs a VM, the result is SPLIT BRAIN"];
+  const sendsPoints = { facts: { vms: buildFacts({}).vms.map((vm) => ({ ...vm, spec: { disasterRecovery: {} } })) } };
+
+  test.each<[string, Changes, readonly string[]]>([
+    ["without an override", RUNS, []],
+    ["of the override of a VM", {}, RISKS],
+    ["of the override of a pair store alone", { ...RUNS, store: {} }, RISKS],
+    ["for a VM that may run at another site", sendsPoints, [...RISKS, "until it reaches its vault: shop/web."]],
+  ])("the risks %s", (_, changes, parts) => {
+    expect(explainOverrideRisks(buildFacts(changes), plan(changes))).toEqual(
+      parts.map((part) => expect.stringContaining(part)),
+    );
+  });
 });

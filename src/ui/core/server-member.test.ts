@@ -90,6 +90,16 @@ test("the volume is marked for its removal with the server, and its claim is lef
   });
 });
 
+test("only a line that begins with an ID is a member", () => {
+  const warnings = "warning: retried, of, three\n2026-01-01 warning, a, b\n";
+  expect(parseMemberList(warnings + UNSTARTED)).toEqual([{ id: "b1", name: "", peerUrl: OWN }]);
+});
+
+test("a pod of the new template is recognized beside an injected container", () => {
+  const own = [{ ...buildPod(1), spec: { containers: [{ env: [EXISTING] }, {}] } }];
+  expect(listActions({ list, own })).toContain("remove claim");
+});
+
 test("only the member's own pod is removed, and not a successor of it", () => {
   expect(decide({ list, own: [buildPod(1, { namespace: "twinrun", uid: "old-pod" })] })?.actions).toEqual([
     { tag: "remove", target: { kind: "pod", namespace: "twinrun", name: "twinrun-etcd-1-0" }, uid: "old-pod" },
@@ -122,6 +132,13 @@ test.each<[string, Partial<typeof usual>, object?]>([
   [
     "only 1 of the other 2 members run",
     { isPeerNodeReady: false, own: [{ ...buildPod(1), spec: { nodeName: "node-0" } }] },
+  ],
+  ["only 1 of the other 2 members run", { peer: buildPod(2, { labels: {} }) }],
+  ["only 1 of the other 2 members run", { peer: { ...buildPod(2), spec: { nodeName: "node-9" } } }],
+  [
+    "only 1 of the other 2 members run",
+    { peer: { ...buildPod(2), spec: { nodeName: "node-1" } } },
+    { nodes: ["node-0", "node-1"].map((name) => ({ metadata: { name }, status: ready() })) },
   ],
   ["other members than those that run", { list: usual.list + line("a3", "extra", "https://b:2380") }],
   ["other members than those that run", { list: usual.list.replace("twinrun-etcd-2", "") }],

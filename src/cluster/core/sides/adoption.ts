@@ -276,7 +276,8 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
   return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
-const readUndoPatch = ({ metadata }: VirtualMachine): Json => asObject(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]));
+const readUndoPatch = ({ metadata }: VirtualMachine): Json =>
+  asObject(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]));
 
 function patchUndoStrategy(virtualMachine: VirtualMachine, runStrategy: string): Action {
   const undo = JSON.stringify({ ...omitRunning(readUndoPatch(virtualMachine)), runStrategy });

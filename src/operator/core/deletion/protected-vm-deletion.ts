@@ -372,7 +372,12 @@ function planStopped(
 }
 
 /** No replica reports the shutdown of a VM that has been stopped since its protection began. */
-function planWithoutShutdown(observed: Observed, view: PairView, own: PairSide, vm: VirtualMachine | undefined): DeletionStep | undefined {
+function planWithoutShutdown(
+  observed: Observed,
+  view: PairView,
+  own: PairSide,
+  vm: VirtualMachine | undefined,
+): DeletionStep | undefined {
   if (view.isNew) {
     return vm !== undefined && isStoppedBySpec(observed) ? planReleaseAsStopped(observed, own, vm) : undefined;
   }
