@@ -36,7 +36,7 @@ import { hasJustLostPair, isPairLost, describePairLoss } from "../../../cluster/
 import { wasDeleting, wasStalled } from "../../../cluster/core/guest/recorded-state.ts";
 import { isVmReplaced, readAdoptingGuest } from "../../../cluster/core/guest/replaced-vm.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { findDisplacedOriginWait } from "../../../cluster/core/sides/override-loser.ts";
 import { findLostVolume } from "../../../cluster/core/sides/owner-volumes.ts";

@@ -31,7 +31,7 @@ import {
   RESET_DELAY_SECONDS_MAX,
 } from "../../../cluster/core/objects/delayed-reset.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { checkRestart, type RestartCheck } from "../../../cluster/core/sides/start-check.ts";
 import { planManagedEnd } from "../../../cluster/core/sides/adoption.ts";
 import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
