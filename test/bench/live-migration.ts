@@ -15,6 +15,7 @@ import { otherHost, type PairHost, pairHosts, type PlacedGuest } from "../lab/pl
 import type { Bench } from "./bench.ts";
 import { listLoads, type LoadName, measureMoves, restSeconds } from "./moves.ts";
 import type { Interval } from "./samples.ts";
+import { encodeWaitingMonitor } from "../fixtures/qemu-monitor.ts";
 
 const migrationTimeoutMs = 60_000;
 const startMs = 10_000;
@@ -57,7 +58,7 @@ async function startOn(lab: Lab, guest: PlacedGuest, host: PairHost, incoming?: 
   const monitorPath = join(lab.runDirectory(host), `${guest.name}.qmp`);
   // The disk is that of the first host wherever the guest runs.
   const spec = { ...guest.specs[host], disks: guest.specs.a.disks };
-  const command = [qemuBinary, ...listGuestArguments(spec), "-qmp", `unix:${monitorPath},server=on,wait=off`];
+  const command = [qemuBinary, ...listGuestArguments(spec), "-qmp", encodeWaitingMonitor(monitorPath)];
   const qemu = lab.spawn(host, incoming === undefined ? command : [...command, "-incoming", incoming], {
     stdio: ["ignore", "ignore", "inherit"],
   });

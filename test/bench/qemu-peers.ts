@@ -10,6 +10,7 @@ import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-cl
 import { listGuestArguments, qemuBinary } from "../lab/guests.ts";
 import { addressOf, type Lab } from "../lab/hosts.ts";
 import type { PairHost, PlacedGuest } from "../lab/placement.ts";
+import { encodeWaitingMonitor } from "../fixtures/qemu-monitor.ts";
 
 export const PEER_NAME = "peer";
 const PORT = 7900;
@@ -39,7 +40,7 @@ export async function startStockQemu(
 ): Promise<StockQemu> {
   const path = join(lab.runDirectory(host), `${guest.name}.qmp`);
   const command = [
-    ...[qemuBinary, ...listGuestArguments(guest.specs[host]), "-qmp", `unix:${path},server=on,wait=off`],
+    ...[qemuBinary, ...listGuestArguments(guest.specs[host]), "-qmp", encodeWaitingMonitor(path)],
     ...["-object", encodeCredentials(lab, host === "a" ? "client" : "server")],
     ...(host === "a" ? [] : ["-incoming", "defer"]),
   ];

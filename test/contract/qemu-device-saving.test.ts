@@ -17,6 +17,7 @@ import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
 import { provideContractBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
 import { writeRegisters } from "../fixtures/replication/qtest.ts";
 import { addKubevirtDevices } from "../lab/kubevirt-devices.ts";
+import { encodeWaitingMonitor } from "../fixtures/qemu-monitor.ts";
 
 const builds = await provideContractBuilds();
 const cleanUps: (() => Promise<void>)[] = [];
@@ -51,7 +52,7 @@ async function start(build: QemuBuild, { hasShim, queuesCount, extra = [], speed
     ...addKubevirtDevices(["-device", "virtio-net-pci,romfile="], "null"),
     ...["-blockdev", "null-co,node-name=disk,read-zeroes=on"],
     ...["-device", `virtio-blk-pci,id=disk0,drive=disk,addr=${DISK_SLOT},num-queues=${queuesCount},ioeventfd=off`],
-    ...["-qmp", `unix:${directory}/qmp,server=on,wait=off`, "-global", "migration.send-configuration=off"],
+    ...["-qmp", encodeWaitingMonitor(`${directory}/qmp`), "-global", "migration.send-configuration=off"],
     ...["-qtest", `unix:${directory}/qtest,server=on,wait=off`, "-D", `${directory}/log`, ...extra],
   ];
   const env = { ...process.env, LD_PRELOAD: hasShim ? SHIM_PATH : "", TWINRUN_SPEEDUPS: speedups };

@@ -16,6 +16,7 @@ import { until } from "../fixtures/replication/agent-host.ts";
 import { DISK_DRIVERS } from "../fixtures/replication/disk-drivers.ts";
 import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
 import { provideContractBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { encodeWaitingMonitor } from "../fixtures/qemu-monitor.ts";
 
 const builds = await provideContractBuilds();
 const MIB = 2 ** 20;
@@ -74,7 +75,7 @@ const pathOf = (name: string): string => join(directory, `${name}.raw`);
 async function start(binary: string, options: string, machine = ["-machine", "none"]): Promise<void> {
   const [monitor, mirror] = [join(directory, "monitor.sock"), join(directory, "mirror.sock")];
   const args = [
-    ...[...machine, "-nodefaults", "-display", "none", "-qmp", `unix:${monitor},server=on,wait=off`],
+    ...[...machine, "-nodefaults", "-display", "none", "-qmp", encodeWaitingMonitor(monitor)],
     ...NAMES.flatMap((name) => ["-drive", `if=none,id=${name},format=raw,file=${pathOf(name)},${options}`]),
   ];
   qemu = spawn(binary, args, { env: { ...process.env, LD_PRELOAD: SHIM_PATH }, stdio: "inherit" });

@@ -15,6 +15,7 @@ import { openGuestProcess } from "./guest-process.ts";
 import { PageRuns } from "./page-runs.ts";
 import { type ListedBlock, PAGE_BYTES, planRamBlocks } from "./ram-blocks.ts";
 import { openShim, type Shim } from "./shim.ts";
+import { encodeWaitingMonitor } from "../../../test/fixtures/qemu-monitor.ts";
 
 /**
  *   outer: mov ax,1000h / inner: mov ds,ax; mov [0],cx; add ax,100h; cmp ax,8000h; jb inner / inc cx; jmp outer
@@ -126,7 +127,7 @@ beforeAll(async () => {
     ..."-device virtio-net-pci,netdev=n0 -name t,debug-threads=on".split(" "),
     ..."-sandbox on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny".split(" "),
     ...["-drive", `file=${directory}/boot,format=raw,if=ide`],
-    ...["qmp", "other-qmp"].flatMap((name) => ["-qmp", `unix:${directory}/${name},server=on,wait=off`]),
+    ...["-qmp", encodeWaitingMonitor(`${directory}/qmp`), "-qmp", `unix:${directory}/other-qmp,server=on,wait=off`],
   ];
   const start = 'ip tuntap add dev tap0 mode tap && ip link set tap0 up && exec "$@"';
   const command = ["-n", "sh", "-c", start, "sh", "env", `LD_PRELOAD=${SHIM_PATH}`, "qemu-system-x86_64", ...args];

@@ -11,6 +11,7 @@ import { type MachineDisk, readMachine } from "./machine.ts";
 import { connectWithRetry } from "./qmp-client.ts";
 import { limitDiskSize, resizeDisk } from "./size-limit.ts";
 import { Standby } from "./standby.ts";
+import { encodeWaitingMonitor } from "../../../test/fixtures/qemu-monitor.ts";
 
 const MIB = 2 ** 20;
 
@@ -23,7 +24,7 @@ test.each([
   writeFileSync(pathOf("disk"), Buffer.alloc(MIB));
   const qemu = spawn("qemu-system-x86_64", [
     ...["-nodefaults", "-display", "none", "-machine", "q35", "-m", "32", "-S", "-incoming", "defer"],
-    ...["-qmp", `unix:${pathOf("qmp")},server=on,wait=off`, "-global", "migration.send-configuration=off"],
+    ...["-qmp", encodeWaitingMonitor(pathOf("qmp")), "-global", "migration.send-configuration=off"],
     ...["-blockdev", node + pathOf("disk"), "-device", "virtio-blk-pci,drive=disk,id=root"],
   ]);
   try {

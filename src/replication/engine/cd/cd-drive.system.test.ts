@@ -18,6 +18,7 @@ import { aMessage, type Message } from "../../core/messages.ts";
 import { CD_REVISION } from "../../core/revision.ts";
 import type { SideEvent } from "../../core/side-state.ts";
 import { CdDrive, type CdParts } from "./cd-drive.ts";
+import { encodeWaitingMonitor } from "../../../../test/fixtures/qemu-monitor.ts";
 
 const LINK = "link";
 const IMAGES = { one: Buffer.alloc(100_000, "1"), two: randomBytes(700_001) };
@@ -51,7 +52,7 @@ class Replica {
     this.qemu = spawn("qemu-system-x86_64", [
       ...["-nodefaults", "-display", "none", "-machine", "q35", "-m", "32", "-S"],
       ...(role === "standby" ? ["-incoming", "defer"] : []),
-      ...["-qmp", `unix:${this.directory}/qmp,server=on,wait=off`, "-device", `ide-cd,bus=ide.5,id=${CD_DEVICE}`],
+      ...["-qmp", encodeWaitingMonitor(`${this.directory}/qmp`), "-device", `ide-cd,bus=ide.5,id=${CD_DEVICE}`],
     ]);
     started.push(this);
   }

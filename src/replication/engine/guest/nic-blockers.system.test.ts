@@ -11,6 +11,7 @@ import { present } from "../../../lib/assert.ts";
 import { createTap } from "../../../platform/memory/standby-taps.ts";
 import { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { readNicBlockers } from "./nic-blockers.ts";
+import { encodeWaitingMonitor } from "../../../../test/fixtures/qemu-monitor.ts";
 
 const LISTENING_MONITOR = / 00010000 .* qmp$/m;
 const TAP = "tap,script=no,downscript=no";
@@ -23,7 +24,7 @@ const OPEN_MACVTAP = `ip link add lower type veth; ip link add link lower name v
 async function inspect(args: string, fds: readonly number[] = [], allowsUser = false): Promise<readonly string[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-nics-"));
   const script = `ip link set lo up; ${OPEN_MACVTAP}
-    exec qemu-system-x86_64 -S -m 16 -display none -qmp unix:qmp,server=on,wait=off ${args}`;
+    exec qemu-system-x86_64 -S -m 16 -display none -qmp ${encodeWaitingMonitor("qmp")} ${args}`;
   const qemu = spawn("unshare", ["--net", "--mount", "sh", "-ec", script], {
     cwd: directory,
     stdio: ["ignore", "ignore", "inherit", ...fds],
