@@ -35,8 +35,8 @@ const idleSeconds = 60;
 /** Time for JIT compilation and initial writes to finish. */
 const settleSeconds = 45;
 const tenantNamespace = "shop";
-/** Creating all objects takes minutes on two cores. */
-const timeoutMs = 900_000;
+/** On two cores, two API servers need about half an hour to store all objects. */
+const timeoutMs = 3_600_000;
 const targets = { mebibytes: 200, percent: 2, caughtUpMs: 5_000, writesPerTenSeconds: 1 };
 const checkout = join(import.meta.dirname, "../..");
 const kinds = {
@@ -106,12 +106,8 @@ async function compareCosts(
     return round(readCpuMs(harness) - beforeMs);
   };
   const idle = during(() => sleep(bench.durationMs(20)));
-  // In steps, because two clusters on one host need longer for all VMs than a single wait may take.
-  const grow = during(async (harness) => {
-    for (let reached = 0; reached < count; reached += idleCount) {
-      await harness.grow(Math.min(reached + idleCount, count), sample);
-    }
-  });
+  // All at once: the reports of VMs that are already Ready would leave two API servers on one host no time for further ones.
+  const grow = during((harness) => harness.grow(count, sample));
   return [
     await compare("CPU time until all are Ready", "ms", 1, grow),
     await compare("CPU time in 20 idle seconds", "ms", 5, idle),
