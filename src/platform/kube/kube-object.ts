@@ -63,6 +63,7 @@ const knownKinds: readonly ResourceKind[] = [
   ...define("apiregistration.k8s.io/v1", clusterWide, { APIService: "apiservices" }),
   ...define("networking.k8s.io/v1", namespaced, { NetworkPolicy: "networkpolicies" }),
   ...define("storage.k8s.io/v1", clusterWide, { StorageClass: "storageclasses" }),
+  ...define("snapshot.storage.k8s.io/v1", clusterWide, { VolumeSnapshotClass: "volumesnapshotclasses" }),
   ...define("k8s.cni.cncf.io/v1", namespaced, { NetworkAttachmentDefinition: "network-attachment-definitions" }),
   ...define("kubeovn.io/v1", clusterWide, { Subnet: "subnets" }),
   ...define("loadbalancer.harvesterhci.io/v1beta1", namespaced, { LoadBalancer: "loadbalancers" }),

@@ -1,6 +1,6 @@
 /** Reads the facts for doctor's checks. A denied read becomes an unknown fact; only an abort throws. */
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
-import type { Json } from "../../lib/json-merge.ts";
+import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
 import { X509Certificate } from "node:crypto";
 import type { IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
 import {
@@ -62,6 +62,7 @@ export async function readClusterFacts(
     nodes,
     pairs,
     storageClasses,
+    snapshotClasses,
     drPolicies,
     certificates,
     hasMacPool,
@@ -76,6 +77,7 @@ export async function readClusterFacts(
     list<Node>(kinds.node),
     list<GuestPairView>(kinds.guestPair, { namespace }),
     list(kinds.storageClass),
+    list(kindOf("snapshot.storage.k8s.io/v1", "VolumeSnapshotClass")),
     list<DrPolicyView>(kinds.drPolicy),
     readsSecrets ? readCertificates(context) : ({ tag: "unknown", why: "not checked" } as const),
     tryLookup(readHasMacPool(context)),
@@ -94,6 +96,8 @@ export async function readClusterFacts(
     nodes,
     pairs,
     storageClasses,
+    snapshotClasses,
+    vaultHosts: await readVaultHosts(context, valueOr(workloads, [])),
     drPolicies,
     certificates,
     hasMacPool,
@@ -109,6 +113,22 @@ async function readWatchdog(
 ): Promise<Known<IncidentReport> | undefined> {
   const isInstalled = workloads.some((workload) => componentOf(workload) === "watchdog");
   return isInstalled ? tryLookup(readIncidents(context)) : undefined;
+}
+
+async function readVaultHosts(context: DoctorContext, workloads: readonly Workload[]): Promise<readonly string[]> {
+  if (!workloads.some((workload) => componentOf(workload) === "vault")) {
+    return [];
+  }
+  const [name, namespace] = ["twinrun-vault", context.systemNamespace];
+  const service = valueOr(await tryLookup(findObject(context, { kind: kinds.service, namespace, name })), undefined);
+  const external = readObjects(service, "status", "loadBalancer", "ingress").flatMap(({ ip, hostname }) => [
+    ip,
+    hostname,
+  ]);
+  const names = ["", ".svc", ".svc.cluster.local"].map((suffix) => `${name}.${namespace}${suffix}`);
+  return [name, ...names, readText(service, "spec", "clusterIP"), ...external].filter(
+    (host) => typeof host === "string",
+  );
 }
 
 async function readPairStore(

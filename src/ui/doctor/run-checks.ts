@@ -1,4 +1,5 @@
 /** Runs doctor's checks for the CLI and the console: all of them, or those for a draft ProtectedVM. */
+import { checkBackup } from "./core/backup-checks.ts";
 import { checkCluster } from "./core/cluster-checks.ts";
 import type { ClusterFacts, GuestFacts } from "./core/facts.ts";
 import { unknownFinding, type Finding, type FindingGroup, note } from "./core/findings.ts";
@@ -61,7 +62,11 @@ export async function runDoctorChecks(
     guests.push(...(await Promise.all(batch.map((vm) => readGuestFacts(context, facts, vm)))));
   }
   const sharesHostnames = defaults.values["guests.uniqueHostnames"] === false;
-  groups.push(...guests.map((guest) => checkGuest({ ...facts, sharesHostnames }, guest)), ...checkRollback(guests));
+  for (const guest of guests) {
+    const { subject, findings } = checkGuest({ ...facts, sharesHostnames }, guest);
+    groups.push({ subject, findings: [...findings, ...checkBackup(facts, guest)] });
+  }
+  groups.push(...checkRollback(guests));
   return vms.value.length === 0
     ? [...groups, { subject: "ProtectedVMs", findings: [note("ProtectedVMs", "nothing is protected yet")] }]
     : groups;
