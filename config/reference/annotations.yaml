@@ -158,8 +158,8 @@ Other objects:
     restored:
       - TEXT
       - >-
-        VirtualMachine label. Marks an object from a backup, so that admission allows its creation by a user who may
-        create GuestPairs. See docs/guides/backup-restore.md.
+        Label of a ProtectedVM or VirtualMachine that comes from a backup by another product than Velero. Only a user who may
+        create GuestPairs can restore them. See docs/guides/backup.md.
 
 Managed labels:
   introduction: Twinrun sets these labels. You can select by them, but do not change them.
@@ -195,6 +195,9 @@ Managed annotations:
     id:
       - NAMESPACE/NAME/ID
       - On a ProtectedVM. Identifies an object that was restored before its GuestPair.
+    replicas:
+      - JSON
+      - On a ProtectedVM. Its replicas and their last owner, from which a restore rebuilds the GuestPair. Do not store it in Git.
     last-override:
       - JSON
       - On a ProtectedVM. The last quorum override that was carried out.

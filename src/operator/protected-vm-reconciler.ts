@@ -319,6 +319,7 @@ export function describe(action: Action): Description {
       return { action: "forget", object: action.nodes.join(", ") };
     case "applyFinalizer":
     case "removeFinalizer":
+    case "annotateVm":
     case "deleteCopies":
     case "deleteRecord":
       return { action: action.tag };

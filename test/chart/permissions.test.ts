@@ -1195,6 +1195,26 @@ async function waitForPolicies(): Promise<void> {
     });
   });
 
+  test("a ProtectedVM whose GuestPair would be rebuilt is restored only by those who may create GuestPairs", async () => {
+    const own = `${twinrun}/namespaces/${shop}/protectedvms`;
+    const [labels, annotations] = [{ "velero.io/restore-name": "test" }, { "twinrun.dev/replicas": "{}" }];
+    const create = (caller: Caller, metadata: Json): Promise<ApiResponse> =>
+      send(caller, "POST", own, { body: mergeJson(buildProtectedVm(), { metadata }) });
+    const patch = (caller: Caller, metadata: Json): Promise<ApiResponse> =>
+      send(caller, "PATCH", `${own}/web`, { body: { metadata }, type: jsonMergePatch });
+    expectRefused(await create(tenant, { labels, annotations }), byPolicy("owner-overrides"));
+    // Without the label the annotation has no effect, as in a copied manifest.
+    expectSuccess(await create(tenant, { annotations }));
+    expectRefused(await patch(tenant, { labels: { "twinrun.dev/restored": "true" } }), byPolicy("owner-overrides"));
+    await requestAsAdmin("DELETE", `${own}/web`);
+    expectSuccess(await create(administrator, { labels, annotations }));
+    expectSuccess(await patch(tenant, { annotations: { note: "mine" } }));
+    const changed = { annotations: { "twinrun.dev/replicas": "[]" } };
+    expectRefused(await patch(tenant, changed), byPolicy("owner-overrides"));
+    expectSuccess(await patch(operator, changed));
+    await requestAsAdmin("DELETE", `${own}/web`);
+  });
+
   test("an adopted VirtualMachine is restored only by those who may restore GuestPairs, and its deletion warns", async () => {
     const labels = { "velero.io/restore-name": "test" };
     const metadata = { name: "restored", labels, annotations: { "twinrun.dev/original": "{}" } };

@@ -446,7 +446,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       );
       expect(readObjects(standby.spec, "networks")[0]).toMatchObject({ multus: { networkName: "lan" } });
       expect(standby.metadata.ownerReferences).toBeUndefined();
-      expect(primary.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", name: "web" }]);
+      expect(primary.metadata.ownerReferences).toBeUndefined();
       expect((await waitFor(dataVolumes, "shop", `system-${second}`)).spec).toMatchObject({
         source: { blank: {} },
         pvc: { resources: { requests: { storage: "11Gi" } }, storageClassName: "fast-b" },
@@ -490,27 +490,33 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     startMsMax,
   );
 
-  test(
-    "resumes a restored VM, and can remove the fields and the finalizer that the restore wrote",
-    async () => {
+  test.each(["restored", "rebuilt"])(
+    "resumes a restored VM whose GuestPair is %s, and can remove the fields and the finalizer that the restore wrote",
+    async (how) => {
       startOperator();
       const sample = await applySample("back");
       await bringUp("back", sample);
       const readAnnotations = async (): Promise<string> =>
         JSON.stringify((await read(pairs, "twinrun", sample.guest))?.metadata.annotations);
       await until(async () => (await readAnnotations()).includes("inSyncTerm"));
+      await until(async () => JSON.stringify(await read(protectedVms, "shop", "back")).includes("inSyncTerm"));
       const [vm, pair] = [await waitFor(protectedVms, "shop", "back"), await waitFor(pairs, "twinrun", sample.guest)];
       expect(vm.metadata.annotations).toMatchObject({ "twinrun.dev/id": `shop/back/${vm.metadata.uid ?? ""}` });
       const ref = { kind: protectedVms, namespace: "shop", name: "back" };
       await cluster.remove(ref);
       await expectGone("back", sample.guest);
 
-      await cluster.create(asRestored(vm), { fieldManager: "restore" });
-      await waitForCondition("back", "Stalled", "RestoreIncomplete");
-      const annotations = { ...pair.metadata.annotations, "twinrun.dev/start": "true" };
-      await cluster.create(asRestored({ ...pair, metadata: { ...pair.metadata, annotations } }), {
-        fieldManager: "restore",
-      });
+      const withoutSummary = mergeJson(vm, {
+        metadata: { annotations: { "twinrun.dev/replicas": null } },
+      }) as typeof vm;
+      await cluster.create(asRestored(how === "rebuilt" ? vm : withoutSummary), { fieldManager: "restore" });
+      if (how === "restored") {
+        await waitForCondition("back", "Stalled", "RestoreIncomplete");
+        const annotations = { ...pair.metadata.annotations, "twinrun.dev/start": "true" };
+        await cluster.create(asRestored({ ...pair, metadata: { ...pair.metadata, annotations } }), {
+          fieldManager: "restore",
+        });
+      }
       await waitForCondition("back", "Stalled", "RestoreUnconfirmed");
       await until(async () => !(await readAnnotations()).includes("twinrun.dev/start"));
       const override = { who: "admin", why: "restore", at: "2026-11-27T12:00:00Z" };

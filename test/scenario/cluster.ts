@@ -630,7 +630,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.lastAction += " with new launcher pods";
     } else if (this.#changesOnlyDescription(action)) {
       this.lastAction += " with the machine's description";
-    } else if (description.action !== "readFilledBytes" && !changesOnlyLocation(action)) {
+    } else if (!["readFilledBytes", "annotateVm"].includes(description.action) && !changesOnlyLocation(action)) {
       this.log("operator", this.lastAction);
     }
     switch (action.tag) {
@@ -638,6 +638,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
         this.patch("ProtectedVM", nameOf(protectedVm), {
           metadata: { finalizers: [FINALIZER], annotations: action.annotations },
         });
+        return;
+      case "annotateVm":
+        this.patch("ProtectedVM", nameOf(protectedVm), { metadata: { annotations: action.annotations } });
         return;
       case "removeFinalizer":
         this.erase("ProtectedVM", protectedVm.metadata);
@@ -860,7 +863,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   #fillVolume(volume: Stored): void {
-    if (readText(volume.status, "phase") === undefined) {
+    const isPopulated = volume.metadata.annotations?.["cdi.kubevirt.io/storage.prePopulated"] !== undefined;
+    if (readText(volume.status, "phase") === undefined && !isPopulated) {
       const spec = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
       this.put({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { ...nameOf(volume) }, spec });
     }

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
-import { ID_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
+import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
 import { asRestored, RESTORE_ORDER } from "../fixtures/cluster/restored-object.ts";
@@ -78,7 +78,8 @@ function expectSameVm(scenario: OperatorScenario, original: OperatorScenario): v
 
 /** As 0.1.0 stored them. */
 async function backUpWithoutId(commands: string): Promise<OperatorScenario> {
-  return await start(`${commands}; ${RUN_ALONE_ON_B}; forget web id owner recovered; annotate web ${ID_ANNOTATION}`);
+  const annotations = `annotate web ${ID_ANNOTATION}; annotate web ${SUMMARY_ANNOTATION}`;
+  return await start(`${commands}; ${RUN_ALONE_ON_B}; forget web id owner recovered; ${annotations}`);
 }
 
 describe.each(KINDS)("a restored %s VM that ran alone on its second node", (kind) => {
@@ -95,17 +96,20 @@ describe.each(KINDS)("a restored %s VM that ran alone on its second node", (kind
       reason: "RestoreUnconfirmed",
       message: expect.stringContaining("--force-owner node-b"),
     });
-    expect(listChanges(scenario)).toEqual([]);
+    // A GuestPair that comes after its ProtectedVM is rebuilt meanwhile.
+    expect(listChanges(scenario).filter((line) => !line.includes("create GuestPair"))).toEqual([]);
     await run(scenario, CONFIRM);
     expectSameVm(scenario, original);
     expect(readPath(find(scenario), "status", "recovery")).toEqual(readPath(find(original), "status", "recovery"));
   });
 
-  test("stalls without its GuestPair, and its deletion leaves the volumes", async () => {
+  test("stalls without its GuestPair or a summary of it, and its deletion leaves the volumes", async () => {
     const [original, scenario] = [await provideOriginal(kind), await start()];
     restore(
       scenario,
-      backUp(original).filter((object) => object.kind !== "GuestPair"),
+      backUp(original)
+        .filter((object) => object.kind !== "GuestPair")
+        .map((object) => edit(object, { annotations: { [SUMMARY_ANNOTATION]: null } })),
     );
     await run(scenario, "wait 3");
     expect(readStalled(scenario)).toBe("RestoreIncomplete");

@@ -23,6 +23,7 @@ import {
   type Volume,
 } from "../core/objects/cluster-objects.ts";
 import { readPluggableParts, summarizeInstance, type InstanceStatus } from "../core/objects/instance-summary.ts";
+import { BACKUP_LABEL, POPULATED_ANNOTATION, SKIP_RESTORE_ANNOTATION } from "../core/objects/backup-tools.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
 import { DISRUPTIVE_REQUESTS } from "../core/objects/request-time.ts";
@@ -147,7 +148,10 @@ export function trimVmi(object: RawObject): Vmi & Pick<Trimmed<Vmi>, "status"> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL, TRIAL_LABEL] }),
+    metadata: {
+      ...trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL, TRIAL_LABEL], annotations: [SKIP_RESTORE_ANNOTATION] }),
+      ...trimOwners(object),
+    },
     memoryBytes: isProtected ? readPluggableParts(spec).memoryBytes : undefined,
     outline: isProtected ? undefined : summarizeInstance(spec, status),
     spec: isProtected ? trimVmiSpec(spec) : {},
@@ -229,19 +233,19 @@ const trimOwners = ({ metadata: { ownerReferences } }: RawObject): Pick<RawObjec
     : {};
 
 export function trimClaim(object: RawObject): Trimmed<Claim> {
-  const { volumeMode, storageClassName, resources, volumeName } = (object as Claim).spec ?? {};
+  const { volumeMode, storageClassName, resources, volumeName, dataSource, selector } = (object as Claim).spec ?? {};
   const { phase, capacity } = (object as Claim).status ?? {};
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: {
       ...trimToTwinrunKeys(object, {
-        labels: [STATE_CLAIM_LABEL],
+        labels: [STATE_CLAIM_LABEL, BACKUP_LABEL],
         annotations: [PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION, BETA_CLASS_ANNOTATION],
       }),
       ...trimOwners(object),
     },
-    spec: { volumeMode, storageClassName, resources, volumeName },
+    spec: { volumeMode, storageClassName, resources, volumeName, dataSource, selector },
     status: { phase, capacity },
   };
 }
@@ -251,7 +255,7 @@ export function trimDataVolume(object: RawObject): Trimmed<DataVolume> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: { ...trimToTwinrunKeys(object), ...trimOwners(object) },
+    metadata: { ...trimToTwinrunKeys(object, { annotations: [POPULATED_ANNOTATION] }), ...trimOwners(object) },
     status: { phase, restartCount },
   };
 }

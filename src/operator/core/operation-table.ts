@@ -11,6 +11,8 @@
  */
 import type { VmPass, TableRow, PairPass, Hold, OperationPlanner } from "../../cluster/core/operation.ts";
 import { planRestore, noteIdentity } from "./restore/restore.ts";
+import { planSummary } from "./restore/replica-summary.ts";
+import { planOmittedClaims } from "./restore/restored-claims.ts";
 import { planReportWait } from "./restore/outdated-objects.ts";
 import { planLiveProtection, planCreation } from "./creation/creation.ts";
 import { planFinalizer, planDeletion } from "./deletion/protected-vm-deletion.ts";
@@ -94,11 +96,12 @@ export const PROTECTION: readonly TableRow<PairPass>[] = [
   { plan: planNodeReplacement, heldBy: NO_MOVES },
   ...[planRetirement, noteOverride, noteFirstStart],
   ...PAIR_UPDATE,
+  { plan: planOmittedClaims, heldBy: ["stop", "override"] },
   ...[planInstances, planDisplacedVm, planStandbyRecreation, planGarbage, planThaw, planSuccessorObjects, planVmUpkeep],
 ];
 
 /** These belong to every pass, before and after the exclusive operation. */
-export const FIRST: readonly OperationPlanner<VmPass>[] = [planFaultClearing];
+export const FIRST: readonly OperationPlanner<VmPass>[] = [planSummary, planFaultClearing];
 export const LAST: readonly OperationPlanner<VmPass>[] = [planDeletedVmInstance, planAbandonExpiry, planFieldRelease];
 
 /** These store their state in the status, and end every pass. A release of volumes postpones all actions above. */

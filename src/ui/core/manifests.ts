@@ -16,7 +16,7 @@ import {
 import type { Json } from "../../lib/json-merge.ts";
 import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
-import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { RELEASE_VOLUMES_ANNOTATION } from "../../api/retired-volumes.ts";
 import { SNAPSHOT_REQUEST_ANNOTATION } from "../../api/snapshot-request.ts";
@@ -42,6 +42,7 @@ const OMITTED_KEYS = new Set<string>([
   RECOVERY_REQUESTER_ANNOTATION,
   RELEASE_VOLUMES_ANNOTATION,
   SNAPSHOT_REQUEST_ANNOTATION,
+  SUMMARY_ANNOTATION,
   VERIFY_ANNOTATION,
 ]);
 

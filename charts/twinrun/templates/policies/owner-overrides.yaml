@@ -2,6 +2,7 @@
 {{- if .Values.admissionPolicies.enabled }}
 # A quorum override can cause split brain, so its audit record must be accurate. The request must start with the requester's user
 # name, and only the operator records the result. The operator rejects a request that contains a second name.
+# The operator rebuilds the GuestPair of a restored ProtectedVM from an annotation, which is therefore reserved too.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -29,6 +30,12 @@ spec:
       expression: variables.before[?'twinrun.dev/last-override'].orValue('')
     - name: asked
       expression: variables.after[?'twinrun.dev/force-owner'].orValue('')
+    # The annotation before and after, as far as the operator trusts it.
+    - name: replicas
+      expression: >-
+        [oldObject, object].map(each, each != null
+        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, each.metadata.?labels[?key].hasValue())
+        ? each.metadata.?annotations[?'twinrun.dev/replicas'].orValue('') : '')
     # JSON-escaped.
     - name: name
       expression: request.userInfo.username.replace('\\', '\\\\').replace('"', '\\"')
@@ -44,6 +51,13 @@ spec:
     - expression: >-
         oldObject == null || variables.after[?'twinrun.dev/last-override'].orValue('') in ['', variables.last]
       message: "annotation twinrun.dev/last-override is reserved for Twinrun: do not change it"
+      reason: Forbidden
+    - expression: >-
+        variables.replicas[1] in ['', variables.replicas[0]]
+        || authorizer.group('twinrun.dev').resource('guestpairs').namespace('{{ .Namespace }}').check('create').allowed()
+      message: >-
+        only a user who may create GuestPairs can set annotation twinrun.dev/replicas on a restored ProtectedVM:
+        have an administrator restore it, or remove the annotation
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

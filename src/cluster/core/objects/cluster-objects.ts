@@ -128,7 +128,11 @@ export type Vmi = ObjectHead & {
 
 export type Claim = ObjectHead & {
   readonly spec?:
-    Validated<V1PersistentVolumeClaimSpec, "volumeMode" | "storageClassName" | "volumeName" | "resources"> | undefined;
+    | Validated<
+        V1PersistentVolumeClaimSpec,
+        "volumeMode" | "storageClassName" | "volumeName" | "resources" | "dataSource" | "selector"
+      >
+    | undefined;
   readonly status?: Validated<V1PersistentVolumeClaimStatus, "phase" | "capacity">;
 };
 

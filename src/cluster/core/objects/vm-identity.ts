@@ -14,6 +14,9 @@ import { parseNotes } from "./guest-notes.ts";
 /** On a ProtectedVM: `NAMESPACE/NAME/ID`. It shows that the object was restored when its GuestPair has not arrived yet. */
 export const ID_ANNOTATION = "twinrun.dev/id";
 
+/** On a ProtectedVM: what a restore needs of its GuestPair; see operator/core/restore/replica-summary.ts. */
+export const SUMMARY_ANNOTATION = "twinrun.dev/replicas";
+
 export const encodeId = ({ namespace = "", name }: ObjectMeta, id: string): string => `${namespace}/${name}/${id}`;
 
 /** Undefined in a manifest that was copied under another name: that is a new VM. */

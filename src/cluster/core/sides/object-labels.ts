@@ -4,6 +4,7 @@
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { hasJson } from "../../../lib/json-merge.ts";
+import { SKIP_RESTORE_ANNOTATION } from "../objects/backup-tools.ts";
 import { type Claim, type DataVolume, isTerminating, type Vmi } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairSide } from "../guest/pair-view.ts";
@@ -17,10 +18,11 @@ export function planMetadataRepair(context: GuestContext, side: PairSide): reado
   const { vmi } = side;
   // A VMI from before the adoption is not a side of the guest.
   const isUnmanaged = side.isVirtualMachine && vmi?.metadata.annotations?.[vmiAnnotations.guest] !== guest;
+  const own = { [vmiAnnotations.guest]: guest, ...(!side.isVirtualMachine && { [SKIP_RESTORE_ANNOTATION]: "true" }) };
   return [
     ...(vmi === undefined || isUnmanaged
       ? []
-      : planPatch(vmi, { labels, annotations: { ...annotations, [vmiAnnotations.guest]: guest } })),
+      : [...planOwnerRemoval(vmi), ...planPatch(vmi, { labels, annotations: { ...annotations, ...own } })]),
     ...listOwnVolumes(context, side).flatMap((volume) => [
       ...planOwnerRemoval(volume),
       ...planPatch(volume, { labels, annotations }),
@@ -28,11 +30,14 @@ export function planMetadataRepair(context: GuestContext, side: PairSide): reado
   ];
 }
 
-/** Earlier releases made the ProtectedVM the owner of its volumes, which lets the garbage collector delete the last copy. */
-function planOwnerRemoval(volume: DataVolume | Claim): readonly Action[] {
-  const { namespace = "", name, ownerReferences: owners = [] } = volume.metadata;
+/**
+ * Earlier releases made the ProtectedVM the owner of its volumes, which lets the garbage collector delete the last copy, and of its
+ * first VMI, which fails a backup with Velero.
+ */
+function planOwnerRemoval(object: Vmi | DataVolume | Claim): readonly Action[] {
+  const { namespace = "", name, ownerReferences: owners = [] } = object.metadata;
   const ownerReferences = owners.filter(({ kind }) => kind !== "ProtectedVM");
-  const kind = volume.kind as "DataVolume" | "PersistentVolumeClaim";
+  const kind = object.kind as "VirtualMachineInstance" | "DataVolume" | "PersistentVolumeClaim";
   return ownerReferences.length === owners.length
     ? []
     : [{ tag: "patchObject", kind, name: { namespace, name }, patch: { metadata: { ownerReferences } } }];

@@ -1,5 +1,6 @@
 /** The update of the GuestPair: its roles, the notes about its replicas, and the action that applies it. */
 import { type PairFacts, type Outcome, adoptRolePlan, type PairPass } from "../../../cluster/core/operation.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import { planRebootNote } from "../../../cluster/core/pair/failed-switchovers.ts";
 import { planTakeoverNote } from "./thaw.ts";
@@ -12,7 +13,7 @@ import { planLauncherPods } from "../../../cluster/core/pair/launcher-pods.ts";
 import { findAdmissionBlocker } from "../../../cluster/core/pair/pair-admission.ts";
 import { planOrigin, encodePair, isApplied } from "../../../cluster/core/pair/pair-spec.ts";
 import { planHolderNote } from "../../../cluster/core/pair/claim-holder.ts";
-import { addRollbackGuard } from "../../../cluster/core/objects/guest-notes.ts";
+import { addRollbackGuard, type GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import type { DesiredPair, Action } from "../../../cluster/core/guest/plan-types.ts";
 
 export function planRoleChange(facts: PairFacts<"context" | "view" | "handBack" | "switchover">): Outcome {
@@ -20,17 +21,21 @@ export function planRoleChange(facts: PairFacts<"context" | "view" | "handBack" 
   return adoptRolePlan(planRoles(context.observed, view, { handBackTo: handBack?.node, switchover }));
 }
 
+export function decideOwnerNote({ primary, term, isInSync, notes }: PairView): GuestNotes["owner"] {
+  // Another owner without a later term comes from a restored quorum, and counts only when both replicas are equal again.
+  const isCurrent = primary !== undefined && (isInSync || term > (notes.owner?.term ?? 1));
+  return isCurrent ? { node: primary.node, term } : notes.owner;
+}
+
 export function noteRoles(facts: PairFacts<"context" | "view" | "rolePlan">): Outcome {
   const { context, view, rolePlan } = facts;
   const { observed } = context;
-  const { primary, term, isInSync, notes } = view;
-  // Another owner without a later term comes from a restored quorum, and counts only when both replicas are equal again.
-  const isOwnerCurrent = primary !== undefined && (isInSync || term > (notes.owner?.term ?? 1));
+  const { term, isInSync, notes } = view;
   // A pair that was restored without its status has no term until its engines report.
   const isRequested = (rolePlan.override ?? rolePlan.failoverFrom) !== undefined && term !== 0;
   return {
     notes: {
-      owner: isOwnerCurrent ? { node: primary.node, term } : notes.owner,
+      owner: decideOwnerNote(view),
       inSyncTerm: isInSync ? term : notes.inSyncTerm,
       rolesAt: rolePlan.rolesAt,
       requestTerm: isRequested ? term : undefined,
@@ -43,8 +48,12 @@ export function noteRoles(facts: PairFacts<"context" | "view" | "rolePlan">): Ou
 /** Notes what each new VMI has to reproduce, and the pods in which agents may look for it. */
 export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "view" | "rolePlan">): Outcome {
   const { observed, source, identity } = context;
-  // A restored VM gets no pod before an engine has carried out the override that confirms the restore.
-  const isConfirmed = rolePlan.override !== undefined && awaitsResume(view.pair, observed.protectedVm.metadata);
+  // A restored VM gets no pod before an engine has carried out the override that confirms the restore. KubeVirt may start one
+  // by the VirtualMachine's run strategy.
+  const isRestoring = awaitsResume(view.pair, observed.protectedVm.metadata);
+  const isPending = isRestoring
+    ? view.notes.isPending === true && rolePlan.override === undefined
+    : findAdmissionBlocker(observed, view) !== undefined;
   return {
     notes: {
       ...planMachineNotes(source, view),
@@ -54,8 +63,8 @@ export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "
       virtualMachineUid: source.virtualMachine?.metadata.uid,
       macs: planMacsNote(source, identity.uid),
       hashedDisks: view.sides[0].hashedNames,
-      launcherPods: planLauncherPods(view, observed.nowMs),
-      isPending: (!isConfirmed && findAdmissionBlocker(observed, view) !== undefined) || undefined,
+      launcherPods: isRestoring ? view.notes.launcherPods : planLauncherPods(view, observed.nowMs),
+      isPending: isPending || undefined,
     },
   };
 }

@@ -3,6 +3,8 @@
  *
  *   RestoreIncomplete --all objects are there--> RestoreUnconfirmed --a user names the owner--> resumed
  *
+ * A GuestPair that the backup lacks is rebuilt from the ProtectedVM (replica-summary.ts).
+ *
  * The quorum's record is usually missing too. No instance or volume is created or deleted before the VM is resumed. A user has to
  * confirm, because the objects do not show whether a restored claim has its data yet, nor whether the original VM still runs.
  */
@@ -19,7 +21,7 @@ import { findAnySource, type GuestSource, listReplicatedDisks } from "../../../c
 import { hasJustLostPair, isPairLost } from "../../../cluster/core/guest/lost-pair.ts";
 import { wasStalled } from "../../../cluster/core/guest/recorded-state.ts";
 import { readAdoptingGuest } from "../../../cluster/core/guest/replaced-vm.ts";
-import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { pinContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { type ClusterObject, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -45,6 +47,8 @@ import { type OverridePlan, planOverrideRequest } from "../override/override-req
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { findPort } from "../move/side-replacement.ts";
+import { readSummary, rebuildPair } from "./replica-summary.ts";
+import { findDatalessClaim, findUnrestoredObject, planClaimNodes } from "./restored-claims.ts";
 import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
@@ -69,8 +73,7 @@ function planStep({ observed, view, updatePair }: VmFacts<"observed" | "view" | 
     return isRestoring ? planAbort(observed, view) : undefined;
   }
   if (view === undefined) {
-    const stalled = findMissingPair(observed);
-    return stalled && stall(stalled);
+    return planMissingPair(observed);
   }
   const choice = findAnySource(observed);
   if (choice.tag === "stalled") {
@@ -79,7 +82,7 @@ function planStep({ observed, view, updatePair }: VmFacts<"observed" | "view" | 
     return stall(isMissing ? incomplete(`VirtualMachine ${name} is missing: restore it`) : choice);
   }
   const context = pinContext({ observed, identity: identifyGuest(observed), source: choice.source }, view);
-  const blocker = findMismatch(context, view) ?? findUnknownId(context, view);
+  const blocker = findMismatch(context, view) ?? findUnknownId(context, view) ?? findMixedObjects(context, view);
   return blocker === undefined ? planConfirmation(context, view, updatePair) : stall(blocker);
 }
 
@@ -93,15 +96,30 @@ export function noteIdentity({ context: { identity, observed }, view }: PairFact
   return { notes: { id: identity.uid, series: identity.series, resumedBy, recovered: recovered ?? completed } };
 }
 
-function findMissingPair(observed: Observed): RestoreStall | undefined {
-  const { guest, sameName, settings } = observed;
+function planMissingPair(observed: Observed): Outcome | undefined {
+  const { guest, sameName } = observed;
   if (isPairLost(observed, guest) || hasJustLostPair(observed, guest)) {
     return undefined;
   }
   if (sameName.pairs.length > 1) {
-    return conflict(`GuestPairs ${listNames(sameName.pairs)} all name this ProtectedVM: delete all but one`);
+    return stall(conflict(`GuestPairs ${listNames(sameName.pairs)} all name this ProtectedVM: delete all but one`));
   }
-  const fix = `restore its GuestPair into namespace ${settings.namespace}. To start a new VM instead,`;
+  const summary = looksRestored(observed) ? readSummary(observed) : undefined;
+  if (summary === undefined) {
+    const stalled = findEarlierVm(observed);
+    return stalled && stall(stalled);
+  }
+  const pair = rebuildPair(observed, summary);
+  // A creation, unlike an apply, cannot change a GuestPair that the cache does not have yet.
+  return typeof pair === "string"
+    ? stall(incomplete(pair))
+    : { ...stall(incomplete("its GuestPair is being rebuilt")), actions: [{ tag: "createObject", object: pair }] };
+}
+
+function findEarlierVm(observed: Observed): RestoreStall | undefined {
+  const fix =
+    `restore its ProtectedVM from a backup, with the label twinrun.dev/restored=true, or its GuestPair into namespace ` +
+    `${observed.settings.namespace}. To start a new VM instead,`;
   const volumes = listOtherVolumes(observed);
   if (volumes.length > 0) {
     return incomplete(
@@ -200,6 +218,21 @@ function findUnknownId({ observed, source }: GuestContext, { pair }: PairView): 
       );
 }
 
+/** True until the first confirmation of a GuestPair that has only what the ProtectedVM's backup says. */
+const isRebuilt = (observed: Observed, { notes }: PairView): boolean =>
+  notes.isPending === true && readSummary(observed) !== undefined;
+
+function findMixedObjects(context: GuestContext, view: PairView): RestoreStall | undefined {
+  const summary = isRebuilt(context.observed, view) ? readSummary(context.observed) : undefined;
+  const object = summary && findUnrestoredObject(context, view, summary.notes);
+  return object === undefined
+    ? undefined
+    : incomplete(
+        `${object} does not come from the backup of this ProtectedVM, and may have newer data or be in use: delete the ` +
+          "ProtectedVM, which leaves the volumes. To return to the backup, also delete that object, and restore again",
+      );
+}
+
 const isOverrideApplied = ({ sides }: PairView, override: OverrideRequest | undefined): boolean =>
   override !== undefined && sides.some(({ report }) => report?.override?.at === override.at);
 
@@ -227,7 +260,7 @@ function planConfirmation(context: GuestContext, view: PairView, updatePair: VmP
   const rolePlan = selection?.rolePlan ?? retainRoles(view);
   const notes = { override: planRestoredNote(context, view, selection), resumedBy: undefined };
   return {
-    actions: [...rolePlan.actions, ...update(notes, rolePlan)],
+    actions: [...rolePlan.actions, ...update(notes, rolePlan), ...planClaimNodes(context, view)],
     findings: { stalled: missing ?? unconfirmedStall(context, view) },
     events: rolePlan.events,
   };
@@ -256,27 +289,36 @@ function isUntouched(context: GuestContext, { term, notes, sides }: PairView): b
   );
 }
 
-function findMissingClaims(
-  context: GuestContext,
-  { sides }: PairView,
-  node: string | undefined,
-): RestoreStall | undefined {
-  const claims = sides.filter((side) => side.node === node).flatMap((side) => listWritableClaims(context, side));
-  const missing = claims.find(({ uid }) => uid === undefined);
-  const other = sides.find((side) => side.node !== node)?.node ?? "";
+function findMissingClaims(context: GuestContext, view: PairView, node: string | undefined): RestoreStall | undefined {
+  const side = view.sides.find((each) => each.node === node);
+  if (side === undefined) {
+    return undefined;
+  }
+  const dataless = findDatalessClaim(context, view, side);
+  if (dataless !== undefined) {
+    return incomplete(
+      `PersistentVolumeClaim ${dataless} was restored without data, as from a backup of storage that has no snapshots: ` +
+        "restore its volume, or recover the VM from another backup",
+    );
+  }
+  const missing = listWritableClaims(context, side).find(({ uid }) => uid === undefined);
+  const other = peerOf(view, side).node;
   return (
     missing &&
     incomplete(
-      `PersistentVolumeClaim ${missing.name} of the replica on ${node ?? ""} is missing: restore it. To boot the ` +
+      `PersistentVolumeClaim ${missing.name} of the replica on ${side.node} is missing: restore it. To boot the ` +
         `other replica instead, which may be stale: ${formatForceOwnerCommand(context.identity, other, { mayPeerBeUp: true })}`,
     )
   );
 }
 
-function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides }: PairView): RestoreStall {
+function unconfirmedStall({ identity, observed }: GuestContext, { notes, sides }: PairView): RestoreStall {
+  // A GuestPair that has outlived the ProtectedVM, or comes from another backup, may not describe the restored volumes.
+  const backedUp = readSummary(observed)?.notes.owner ?? notes.owner;
+  const owner = backedUp?.node === notes.owner?.node ? notes.owner : undefined;
   const where =
     owner === undefined
-      ? `It last ran on ${sides.map(({ node }) => node).join(" or ")}: see status.primary.node in the backup`
+      ? `It last ran on ${sides.map(({ node }) => node).join(" or ")}: see status.primary.node in the backup of its volumes`
       : `It last ran on ${owner.node}`;
   const message =
     `the VM was restored from a backup. ${where}. When its volumes have their data and the original VM is off, boot it ` +
@@ -288,8 +330,10 @@ function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides 
 function planAbort(observed: Observed, view: PairView | undefined): Outcome {
   const deleting = isDiscarded(observed)
     ? `the restore is abandoned, because of the annotation ${DISCARD_DISKS_ANNOTATION}`
-    : "the restore is cancelled; the GuestPair and the volumes stay";
-  const actions: readonly Action[] = isDiscarded(observed) ? planDiscard(observed, view) : [{ tag: "removeFinalizer" }];
+    : "the restore is cancelled; the restored objects and volumes stay";
+  // A rebuilt GuestPair would not describe the volumes of the next attempt, which may use another backup.
+  const end: Action = view !== undefined && isRebuilt(observed, view) ? deletePair(view) : { tag: "removeFinalizer" };
+  const actions = isDiscarded(observed) ? planDiscard(observed, view) : [end];
   return { actions, findings: { deleting, stalled: incomplete(deleting) } };
 }
 

@@ -8,11 +8,7 @@ import { mergeJson } from "../../../lib/json-merge.ts";
 import { type ClusterObject, findCondition, isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
-import {
-  encodeGuestMetadata,
-  type GuestIdentity,
-  encodeOwnerReferences,
-} from "../../../cluster/core/guest/replica-template.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import type { RecoveredVmSpec } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -32,7 +28,14 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: RecoveredV
       name,
       labels: { ...labels, [TEST_LABEL]: guest },
       annotations: { ...annotations, [RECOVERED_ANNOTATION]: origin },
-      ...encodeOwnerReferences(identity, namespace),
+      ownerReferences: [
+        {
+          apiVersion: "twinrun.dev/v1alpha1",
+          kind: "ProtectedVM",
+          name: identity.name,
+          uid: identity.objectUid ?? identity.uid,
+        },
+      ],
     },
     spec: mergeJson(spec, {
       domain: { devices: { interfaces, autoattachPodInterface: false } },

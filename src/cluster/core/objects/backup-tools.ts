@@ -1,0 +1,13 @@
+/** The labels and annotations of Velero, its KubeVirt plugin and CDI that matter to a restore. */
+
+/** Velero labels every object that it restores with the name of its backup. */
+export const BACKUP_LABEL = "velero.io/backup-name";
+
+/** CDI creates no claim for a DataVolume with this annotation. The plugin adds it to each complete one in a backup. */
+export const POPULATED_ANNOTATION = "cdi.kubevirt.io/storage.prePopulated";
+
+/** Names the DataVolume that may adopt this claim as it is. */
+export const POPULATED_FOR_ANNOTATION = "cdi.kubevirt.io/storage.populatedFor";
+
+/** The plugin restores no VMI with this annotation, because its controller creates it again. */
+export const SKIP_RESTORE_ANNOTATION = "cdi.kubevirt.io/velero.isOwned";

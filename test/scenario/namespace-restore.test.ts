@@ -1,0 +1,260 @@
+/** Backups of a VM's namespace alone, which lack the GuestPair, and are restored into a cluster with an empty quorum. */
+import { describe, expect, test } from "@jest/globals";
+import { uuidOf } from "../../src/api/guest-names.ts";
+import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { present } from "../../src/lib/assert.ts";
+import { type Json, mergeJson, readObjects, readPath } from "../../src/lib/json-merge.ts";
+import { planProtectedVm } from "../../src/operator/core/protected-vm.ts";
+import { asRestoredFrom } from "../fixtures/cluster/restored-object.ts";
+import { LOCAL_ANNOTATION, nameOf } from "./cluster.ts";
+import { OperatorScenario } from "./scenario.ts";
+import type { Volume, Write } from "./volumes.ts";
+
+const VMS = {
+  template: "apply web nodes=node-a,node-b",
+  adopted: "vm web stopped lan; apply web ref=web nodes=node-a,node-b",
+  imported: "claim web; apply web nodes=node-a,node-b claim",
+  "template with a TPM and a CD": "apply web nodes=node-a,node-b tpm cd",
+  "adopted with a TPM": "vm web stopped lan tpm; apply web ref=web nodes=node-a,node-b",
+};
+const FAIL_OVER = "kill node-a; wait 15";
+const RUN_ALONE_ON_B = "power node-a off; wait 3";
+const CLAIM = "PersistentVolumeClaim";
+
+const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
+  scenario.run(commands.replaceAll(";", "\n"));
+
+async function start(commands = "", operatorDies = false): Promise<OperatorScenario> {
+  const scenario = new OperatorScenario(operatorDies);
+  await run(scenario, `node node-a; node node-b; ${commands}`);
+  return scenario;
+}
+
+const find = ({ cluster }: OperatorScenario, kind = "ProtectedVM"): ClusterObject =>
+  present(cluster.listKind(kind).at(-1), `a ${kind}`);
+const readCondition = (scenario: OperatorScenario, type: string): Json | undefined =>
+  readObjects(find(scenario), "status", "conditions").find((condition) => condition["type"] === type);
+const edit = (object: ClusterObject, metadata: Json): ClusterObject => mergeJson(object, { metadata }) as ClusterObject;
+const listChanges = ({ lines }: OperatorScenario): readonly string[] =>
+  lines.filter((line) => /operator +(create|delete)/.test(line) && !line.includes("GuestPair"));
+
+/** Each cluster numbers its own writes, so the `continues` of volumes.ts does not apply. */
+const continues = (later: Write | undefined, earlier: Write): boolean =>
+  later !== undefined && (later === earlier || continues(later.parent, earlier));
+
+type Backup = { readonly objects: readonly ClusterObject[]; readonly volumes: readonly Volume[] };
+
+/** Like Velero, which is denied the snapshots of stale claims. */
+function backUp(scenario: OperatorScenario, name = "first"): Backup {
+  const { cluster } = scenario;
+  const stale = (readPath(find(scenario), "status", "staleClaims") ?? []) as readonly string[];
+  const objects = [CLAIM, "DataVolume", "ProtectedVM", "VirtualMachine"]
+    .flatMap((kind) => cluster.listKind(kind))
+    .filter(({ kind, metadata }) => kind !== CLAIM || !stale.includes(metadata.name))
+    .map((object) => asRestoredFrom(name, object, "snapshot"));
+  return {
+    objects,
+    volumes: cluster.volumes.list().map((volume) => ({ ...volume, record: structuredClone(volume.record) })),
+  };
+}
+
+/** Skips the objects that exist, as Velero does. */
+function restore({ cluster }: OperatorScenario, { objects, volumes }: Backup): void {
+  for (const object of objects.filter(({ kind, metadata }) => cluster.get(kind, metadata) === undefined)) {
+    const claim = cluster.put(edit(object, { uid: uuidOf(`${cluster.seconds} ${JSON.stringify(object.metadata)}`) }));
+    const saved = volumes.find((volume) => object.kind === CLAIM && volume.claim === `shop/${object.metadata.name}`);
+    if (saved !== undefined) {
+      Object.assign(cluster.volumes.fill(claim, saved.disk), {
+        content: saved.content,
+        record: structuredClone(saved.record),
+      });
+    }
+  }
+}
+
+const changeObjects = (backup: Backup, kind: string, change: Json): Backup => ({
+  ...backup,
+  objects: backup.objects.map((object) =>
+    object.kind === kind ? (mergeJson(object, change) as ClusterObject) : object,
+  ),
+});
+
+const findInstance = ({ cluster }: OperatorScenario, node: string): ClusterObject | undefined =>
+  cluster.listKind("VirtualMachineInstance").find(({ status }) => status?.["nodeName"] === node);
+
+async function expectStalled(scenario: OperatorScenario, reason: string, message: string): Promise<void> {
+  await run(scenario, "wait 3");
+  expect(readCondition(scenario, "Stalled")).toMatchObject({ reason, message: expect.stringContaining(message) });
+}
+
+/** Not even a confirmation boots the VM. */
+async function expectRefused(scenario: OperatorScenario, message: string): Promise<void> {
+  const changes = listChanges(scenario);
+  await run(scenario, "wait 1; force web node-b certain; wait 10");
+  await expectStalled(scenario, "RestoreIncomplete", message);
+  expect(listChanges(scenario)).toEqual(changes);
+}
+
+describe.each(Object.entries(VMS))("a restored VM (%s)", (_, create) => {
+  test.each([
+    ["in sync", "", "node-a", false],
+    ["after a failover", FAIL_OVER, "node-b", false],
+    ["with a stale first replica", RUN_ALONE_ON_B, "node-b", true],
+    ["with a stale second replica", "power node-b off; wait 3", "node-a", false],
+  ])("has its data on both replicas: %s", async (_name, fault, node, operatorDies) => {
+    const [original, scenario] = [await start(`${create}; wait 12; ${fault}`), await start("", operatorDies)];
+    restore(scenario, backUp(original));
+    await expectStalled(scenario, "RestoreUnconfirmed", `--force-owner ${node}`);
+    expect([listChanges(scenario), scenario.cluster.listKind("VirtualMachineInstance")]).toEqual([[], []]);
+
+    await run(scenario, `force web ${node} certain; wait 24`);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+    expect(readPath(find(scenario), "status", "retiredVolumes")).toBeUndefined();
+    // The spec has the volumes, MAC addresses and firmware UUID.
+    expect(findInstance(scenario, node)?.spec).toEqual(findInstance(original, node)?.spec);
+    const written = original.cluster.volumes.listOf(findInstance(original, node));
+    for (const each of ["node-a", "node-b"]) {
+      const volumes = scenario.cluster.volumes.listOf(findInstance(scenario, each));
+      const hasData = written.map(({ content }, at) =>
+        continues(volumes[at]?.content.write, present(content.write, "a write")),
+      );
+      expect(hasData).toEqual(written.map(() => true));
+    }
+  });
+});
+
+describe("a restore", () => {
+  const backUpAfter = async (commands: string): Promise<Backup> => backUp(await start(commands));
+  const failedOver = (kind: keyof typeof VMS): string => `${VMS[kind]}; wait 12; ${FAIL_OVER}`;
+
+  test("selects each replica's node for the claims that wait for a pod", async () => {
+    const [backup, scenario] = [await backUpAfter(failedOver("imported")), await start()];
+    restore(scenario, changeObjects(backup, CLAIM, { metadata: { annotations: { [LOCAL_ANNOTATION]: "node-c" } } }));
+    await expectStalled(scenario, "RestoreUnconfirmed", "node-b");
+    const nodes = scenario.cluster
+      .listKind(CLAIM)
+      .map(({ metadata }) => metadata.annotations?.["volume.kubernetes.io/selected-node"]);
+    expect(nodes).toEqual(["node-a", "node-b"]);
+  });
+
+  test("does not boot from claims that were saved without their data", async () => {
+    const [backup, scenario] = [await backUpAfter(failedOver("template")), await start()];
+    const change = { metadata: { annotations: { [LOCAL_ANNOTATION]: "node-b" } }, spec: { dataSource: null } };
+    restore(scenario, { ...changeObjects(backup, CLAIM, change), volumes: [] });
+    await expectRefused(scenario, "was restored without data");
+  });
+
+  test("does not boot the replica whose claim the backup lacks", async () => {
+    const [backup, scenario] = [await backUpAfter(`${VMS.adopted}; wait 12; power node-b off; wait 3`), await start()];
+    restore(scenario, backup);
+    await expectRefused(scenario, "of the replica on node-b is missing");
+  });
+
+  test("does not overwrite the original's own claim, which has newer data than the backup", async () => {
+    const scenario = await start(failedOver("imported"));
+    const backup = backUp(scenario);
+    await run(scenario, "delete web; wait 30");
+    expect(scenario.names()).toEqual([`${CLAIM} shop/web-disk`]);
+    restore(scenario, backup);
+    await expectRefused(scenario, `${CLAIM} web-disk does not come from the backup`);
+  });
+
+  test("does not touch the original VirtualMachine, which runs without protection", async () => {
+    const scenario = await start(failedOver("adopted"));
+    const backup = backUp(scenario);
+    await run(scenario, "delete web; wait 30");
+    const original = structuredClone([find(scenario, "VirtualMachine"), find(scenario, "VirtualMachineInstance")]);
+    restore(scenario, backup);
+    await expectRefused(scenario, "VirtualMachine web does not come from the backup");
+    await run(scenario, "delete web; wait 10");
+    expect([find(scenario, "VirtualMachine"), find(scenario, "VirtualMachineInstance")]).toEqual(original);
+  });
+
+  test("does not mix the claims of two backups", async () => {
+    const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+    const first = backUp(original);
+    await run(original, FAIL_OVER);
+    restore(scenario, first);
+    await run(scenario, "wait 3; delete web; wait 3");
+    restore(scenario, backUp(original, "second"));
+    await expectRefused(scenario, "does not come from the backup");
+  });
+
+  test("that is cancelled leaves the volumes, and no GuestPair for the next one", async () => {
+    const [backup, scenario] = [await backUpAfter(failedOver("template")), await start()];
+    restore(scenario, backup);
+    await run(scenario, "wait 3; delete web; wait 3");
+    expect(scenario.names().map((name) => name.split(" ")[0])).toEqual(["DataVolume", "DataVolume", CLAIM, CLAIM]);
+  });
+
+  test("into another namespace gets neither a GuestPair nor a replica while the original runs", async () => {
+    const scenario = await start(failedOver("template"));
+    restore(scenario, {
+      objects: backUp(scenario).objects.map((each) => edit(each, { namespace: "test" })),
+      volumes: [],
+    });
+    const observed = scenario.cluster.observe("test/web", { previous: undefined, refusal: undefined }, 0);
+    const { actions, status } = planProtectedVm(present(observed, "the copy"));
+    expect(actions).toEqual([]);
+    expect(status.conditions?.find(({ type }) => type === "Stalled")).toMatchObject({ reason: "RestoreIncomplete" });
+  });
+
+  test("without the label that only an administrator may set gets no GuestPair", async () => {
+    const [backup, scenario] = [await backUpAfter(failedOver("template")), await start()];
+    restore(
+      scenario,
+      changeObjects(backup, "ProtectedVM", { metadata: { labels: { "velero.io/restore-name": null } } }),
+    );
+    await expectStalled(scenario, "RestoreIncomplete", "twinrun.dev/restored=true");
+    expect(scenario.cluster.listPairs()).toEqual([]);
+  });
+
+  test("waits for a node that the cluster lacks", async () => {
+    const [backup, scenario] = [
+      await backUpAfter("node node-c; apply web nodes=node-a,node-c; wait 12"),
+      await start(),
+    ];
+    restore(scenario, backup);
+    await expectStalled(scenario, "RestoreIncomplete", "add the missing node");
+  });
+
+  test("retains a replica that is newer than the ProtectedVM says, as after a failover without an operator", async () => {
+    const original = await start(`${VMS.template}; wait 12; operator off; ${RUN_ALONE_ON_B}`);
+    const scenario = await start();
+    restore(scenario, backUp(original));
+    await run(scenario, "wait 3; force web node-a certain; wait 24");
+    expect(readObjects(find(scenario), "status", "retiredVolumes")).toMatchObject([{ node: "node-b" }]);
+  });
+
+  test("retains the retired volumes of the backup", async () => {
+    const original = await start(
+      `${VMS.template}; wait 12; ${RUN_ALONE_ON_B}; power node-b off; power node-a on; wait 3`,
+    );
+    await run(original, "force web node-a certain; wait 14; power node-b on; wait 30");
+    const retired = readObjects(find(original), "status", "retiredVolumes").map(({ claim }) => ({ claim }));
+    expect(retired).toHaveLength(1);
+    const scenario = await start();
+    restore(scenario, backUp(original));
+    await run(scenario, "wait 3; force web node-a certain; wait 24; skip 200000; wait 10");
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+    expect(readObjects(find(scenario), "status", "retiredVolumes")).toMatchObject(retired);
+  });
+
+  test("gives the user's omitted claim back to the user", async () => {
+    const [backup, scenario] = [await backUpAfter(`${VMS.imported}; wait 12; ${RUN_ALONE_ON_B}`), await start()];
+    restore(scenario, backup);
+    await run(scenario, "wait 3; force web node-b certain; wait 24; delete web; wait 30");
+    expect(scenario.names()).toEqual([`${CLAIM} shop/web-disk`]);
+    const newest = backup.volumes.find(({ claim }) => claim !== "shop/web-disk")?.content.write;
+    expect(continues(scenario.cluster.volumes.list()[0]?.content.write, present(newest, "a write"))).toBe(true);
+  });
+});
+
+test("the VMIs of an earlier release lose the owner that fails a backup, and are marked as not to be restored", async () => {
+  const scenario = await start(`${VMS.template}; wait 12`);
+  const [vmi, skip] = [find(scenario, "VirtualMachineInstance"), "cdi.kubevirt.io/velero.isOwned"];
+  const metadata = { ownerReferences: [{ kind: "ProtectedVM", name: "web" }], annotations: { [skip]: null } };
+  scenario.cluster.patch(vmi.kind, nameOf(vmi), { metadata });
+  await run(scenario, "wait 1");
+  expect(find(scenario, vmi.kind).metadata).toMatchObject({ ownerReferences: [], annotations: { [skip]: "true" } });
+});
