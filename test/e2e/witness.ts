@@ -134,6 +134,11 @@ export class ClusterWitness {
     return this.#client.progress.repliesCount;
   }
 
+  /** The number of writes that each connection has seen confirmed so far. */
+  get confirmedCounts(): readonly number[] {
+    return this.#client.progress.acknowledged;
+  }
+
   /** Waits until no reply has arrived for `forMs`, so that replies in flight have drained. */
   async waitForSilence(forMs: number): Promise<void> {
     for (let before = NaN; this.repliesCount !== before;) {

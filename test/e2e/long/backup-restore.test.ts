@@ -1,6 +1,6 @@
 /**
- * Follows docs/guides/backup-restore.md. The objects and the quorum's records are lost, the
- * PersistentVolumes are retained. The restore does to each object what Velero does.
+ * Restores from a backup of the VMs' namespace, as in docs/guides/backup.md, and from one of all objects whose PersistentVolumes
+ * were retained. The quorum's records are lost in both cases.
  */
 import { closeSync, fstatSync, fsyncSync, openSync, readSync, writeSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -9,6 +9,8 @@ import type { ClusterObject } from "../../../src/cluster/core/objects/cluster-ob
 import { type Json, readObjects, readText } from "../../../src/lib/json-merge.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { asRestored, RESTORE_ORDER } from "../../fixtures/cluster/restored-object.ts";
+import { backUpNamespace } from "../backup-product.ts";
+import { BackupSteps } from "../backup-steps.ts";
 import { buildMachine, buildProtectedGuest, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
@@ -137,6 +139,52 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
       await patchVolumes(backup, { persistentVolumeReclaimPolicy: "Delete" });
       await inTenant("label", "pvm", "--all", "--overwrite", "twinrun.dev/allow-delete=true");
       await inTenant("delete", "pvm", "--all", TIMEOUT_FLAG);
+    },
+    faultMsMax,
+  );
+});
+
+describeOnCluster(import.meta.filename)("a backup of the namespace", () => {
+  let platform: Platform;
+  let steps: BackupSteps;
+
+  beforeAll(async () => {
+    platform = await sharePlatform({ store: "etcd", log });
+    steps = new BackupSteps(platform, backUpNamespace);
+    await steps.createVms("lab-local");
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    await platform.stop();
+  }, faultMsMax);
+
+  test(
+    "restores protected VMs with every write that was confirmed before it",
+    async () => {
+      expect(await steps.loseAndRestore("node-a")).toEqual([]);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "does so after a failover",
+    async () => {
+      await steps.loseReplicas("node-a", "Automatic");
+      expect(await steps.loseAndRestore("node-b")).toEqual([]);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "does so without the claims of stale standbys, which are the VMs' original ones",
+    async () => {
+      await steps.loseReplicas("node-a", "Manual");
+      expect(await steps.loseAndRestore("node-b")).toEqual([
+        "db-disk",
+        "mail-disk",
+        expect.stringMatching(/^web-disk/),
+      ]);
+      await steps.expectServing();
     },
     faultMsMax,
   );

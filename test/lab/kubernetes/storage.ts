@@ -4,10 +4,14 @@
  *
  * A Block volume is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk
  * does. A Filesystem volume has no size limit and can use all of the host's free space. Both kinds can be expanded while in use.
+ *
+ * As with a local CSI driver, a snapshot stays on its volume's node, and a claim with it as its source is provisioned only there.
  */
-import { chmodSync, existsSync, mkdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
-import { dirname } from "node:path";
+import { randomUUID } from "node:crypto";
+import { chmodSync, existsSync, mkdirSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../../src/lib/assert.ts";
 import type { ApiClient } from "./api-client.ts";
 import type { FaultyVolumes } from "./faulty-volumes.ts";
 import { parseQuantity } from "./kubevirt/vmi.ts";
@@ -44,6 +48,7 @@ type Claim = {
     readonly storageClassName?: string;
     readonly volumeName?: string;
     readonly volumeMode?: string;
+    readonly dataSource?: { readonly name: string };
     readonly accessModes: readonly string[];
     readonly resources: { readonly requests: { readonly storage: string } };
   };
@@ -87,6 +92,18 @@ export class LabStorage {
         volumeBindingMode: "WaitForFirstConsumer",
       },
     });
+  }
+
+  /** Copies a volume, in use or not. Returns the name of the snapshot. */
+  async takeSnapshot(volumeName: string): Promise<string> {
+    const { metadata, spec } = (await this.#admin.send("GET", `${volumesPath}/${volumeName}`)).body as Volume;
+    const path = present(
+      this.#diskPath(metadata.annotations?.[nodeAnnotation] ?? "", spec.local?.path ?? ""),
+      "a node",
+    );
+    const name = `snapshot-${randomUUID()}`;
+    copyVolume(path, join(dirname(path), name));
+    return name;
   }
 
   stop(): void {
@@ -136,12 +153,17 @@ export class LabStorage {
     const node = claim.metadata.annotations?.[selectedNode] ?? "";
     const path = volumePathOf(uid, this.#defaults.directory);
     const directory = this.#diskPath(node, path);
-    if (directory === undefined) {
+    const snapshot = claim.spec.dataSource && join(dirname(directory ?? ""), claim.spec.dataSource.name);
+    if (directory === undefined || (snapshot !== undefined && !existsSync(snapshot))) {
       return;
     }
     const bytes = parseQuantity(claim.spec.resources.requests.storage);
     if (claim.spec.volumeMode === "Block") {
-      createDevice(directory, bytes);
+      createDevice(directory, bytes, snapshot);
+    } else if (snapshot !== undefined) {
+      if (!existsSync(directory)) {
+        copyVolume(snapshot, directory);
+      }
     } else {
       mkdirSync(directory, { recursive: true });
       // Like many drivers. Pods can change ownership with fsGroup.
@@ -206,13 +228,23 @@ export class LabStorage {
 
 const imageOf = (device: string): string => `${device}.image`;
 
+/** Copies a directory, or the content of a device into a file. */
+function copyVolume(from: string, to: string): void {
+  const flag = statSync(from).isDirectory() ? "--archive" : "--copy-contents";
+  runCommand(["cp", flag, "--sparse=always", from, to]);
+}
+
 /** Creates a loop device with its device node at the volume's path. Idempotent. */
-function createDevice(path: string, bytes: number): void {
+function createDevice(path: string, bytes: number, snapshot: string | undefined): void {
   if (existsSync(path)) {
     return;
   }
   mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(imageOf(path), "");
+  if (snapshot === undefined) {
+    writeFileSync(imageOf(path), "");
+  } else {
+    copyVolume(snapshot, imageOf(path));
+  }
   truncateSync(imageOf(path), bytes);
   const loop = runCommand(["losetup", "--find", "--show", imageOf(path)]).trim();
   runCommand(["mknod", path, "b", "7", loop.replace("/dev/loop", "")]);

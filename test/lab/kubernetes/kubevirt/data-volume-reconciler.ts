@@ -2,7 +2,7 @@
 import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import type { Caches } from "./controller.ts";
-import { decideVolumePhase, planClaim, type DataVolume } from "./data-volumes.ts";
+import { decideVolumePhase, planAdoption, planClaim, type DataVolume } from "./data-volumes.ts";
 
 export class DataVolumeReconciler {
   readonly #cluster: Cluster;
@@ -29,6 +29,11 @@ export class DataVolumeReconciler {
       const status = { phase, claimName: name, progress: phase === "Succeeded" ? "100.0%" : "N/A" };
       const ref = { kind: kindOf("cdi.kubevirt.io/v1beta1", "DataVolume"), namespace, name };
       await this.#cluster.patch(ref, { status }, { subresource: "status" });
+    }
+    const ownerReferences = claim && planAdoption(dataVolume, claim);
+    if (ownerReferences !== undefined) {
+      const ref = { kind: kindOf("v1", "PersistentVolumeClaim"), namespace, name };
+      await this.#cluster.patch(ref, { metadata: { ownerReferences } });
     }
     if (claim === undefined) {
       const from = dataVolume.spec.source?.pvc;

@@ -9,6 +9,8 @@
  * A size under `storage` is the disk's, and the claim gets a file system's overhead on top. One under `pvc` is the claim's.
  * Only the lab's own class has a StorageProfile; CDI has none for local-path and OpenEBS. Admission is in cdi-admission.ts.
  *
+ * A DataVolume that is marked as populated, as one from a backup is, gets no claim and no content. It adopts a claim that names it.
+ *
  * In CDI a pod of its own imports before a VMI may start; here the launcher waits, because the volume's path is unknown before.
  */
 import { execFile } from "node:child_process";
@@ -54,6 +56,19 @@ export type Claim = {
 /** CDI's annotation that marks a populated claim. */
 export const importedAnnotation = "cdi.kubevirt.io/storage.pod.phase";
 
+const isPopulated = ({ metadata }: DataVolume): boolean =>
+  metadata.annotations?.["cdi.kubevirt.io/storage.prePopulated"] !== undefined;
+
+/** Returns the owner references of a claim that the DataVolume adopts. */
+export function planAdoption(dataVolume: DataVolume, { metadata }: Claim): readonly object[] | undefined {
+  const isMeant = metadata.annotations?.["cdi.kubevirt.io/storage.populatedFor"] === dataVolume.metadata.name;
+  return isMeant && metadata.ownerReferences === undefined ? encodeOwners(dataVolume) : undefined;
+}
+
+const encodeOwners = ({ apiVersion, kind, metadata: { name, uid } }: DataVolume): readonly object[] => [
+  { apiVersion, kind, name, uid, controller: true, blockOwnerDeletion: true },
+];
+
 const scheme = "lab://";
 /** Placeholder origin that is never resolved. */
 export const WEB_IMAGES = "https://images.lab.invalid";
@@ -82,13 +97,10 @@ export function renderClaimSpec({ pvc, storage }: DataVolume["spec"]): Partial<C
 }
 
 /** `original` is the claim that is cloned, if one is. */
-export function planClaim(
-  { apiVersion, kind, metadata, spec }: DataVolume,
-  original: Claim | undefined,
-): object | undefined {
-  const { name, namespace, uid, labels } = metadata;
-  const given = renderClaimSpec(spec);
-  if (given === undefined) {
+export function planClaim(dataVolume: DataVolume, original: Claim | undefined): object | undefined {
+  const { name, namespace, labels } = dataVolume.metadata;
+  const given = renderClaimSpec(dataVolume.spec);
+  if (given === undefined || isPopulated(dataVolume)) {
     return undefined;
   }
   return {
@@ -99,13 +111,13 @@ export function planClaim(
       namespace,
       labels: { ...labels, "app.kubernetes.io/managed-by": "cdi-controller" },
       annotations: { "cdi.kubevirt.io/storage.contentType": "kubevirt" },
-      ownerReferences: [{ apiVersion, kind, name, uid, controller: true, blockOwnerDeletion: true }],
+      ownerReferences: encodeOwners(dataVolume),
     },
     spec: { resources: original?.spec.resources, ...given },
   };
 }
 
-export function decideVolumePhase({ spec }: DataVolume, claim: Claim | undefined): string {
+export function decideVolumePhase(dataVolume: DataVolume, claim: Claim | undefined): string {
   if (claim?.status?.phase === undefined) {
     return "Pending";
   }
@@ -113,22 +125,25 @@ export function decideVolumePhase({ spec }: DataVolume, claim: Claim | undefined
     return "WaitForFirstConsumer";
   }
   const isImported =
-    spec.source?.http === undefined || claim.metadata.annotations?.[importedAnnotation] === "Succeeded";
+    isPopulated(dataVolume) ||
+    dataVolume.spec.source?.http === undefined ||
+    claim.metadata.annotations?.[importedAnnotation] === "Succeeded";
   return isImported ? "Succeeded" : "ImportInProgress";
 }
 
 /** Populates an empty volume through the launcher's file system. */
 export async function fillVolume(
   volumeName: string,
-  { spec }: DataVolume,
+  dataVolume: DataVolume,
   launcherRoot: string,
   images: Readonly<Record<string, string>>,
 ): Promise<void> {
+  const { spec } = dataVolume;
   const url = spec.source?.http?.url;
   const path = `${launcherRoot}${diskPathOf(volumeName)}`;
   // Block and hotplug volumes have no directory in the launcher.
   const isBlankFile = spec.source?.blank !== undefined && existsSync(dirname(path));
-  if ((url === undefined && !isBlankFile) || existsSync(path)) {
+  if ((url === undefined && !isBlankFile) || isPopulated(dataVolume) || existsSync(path)) {
     return;
   }
   const bytes = usableBytesOf(renderClaimSpec(spec)?.resources?.requests.storage ?? "");

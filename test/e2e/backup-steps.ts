@@ -1,0 +1,159 @@
+/** The steps of docs/guides/backup.md for a backup product, on a template VM with Block volumes, an adopted and an imported VM. */
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "@jest/globals";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
+import { mergeJson } from "../../src/lib/json-merge.ts";
+import { findMissingInImage } from "../lab/clients/synced-disk.ts";
+import { defaultDiskBytes } from "../lab/guests.ts";
+import { devicePathOf } from "../lab/kubernetes/kubevirt/vmi.ts";
+import type { Backup } from "./backup-product.ts";
+import { buildMachine, buildProtectedGuest, buildProtection, type ManifestOptions } from "./guest-manifests.ts";
+import { kubectl, twinrun } from "./kubectl.ts";
+import { isReady, type Platform, tenantNamespace } from "./platform.ts";
+import { diskOf, qemuOf, rootOf } from "./side-files.ts";
+import { ClusterWitness, faultMsMax, log } from "./witness.ts";
+
+const TIMEOUT_MS = faultMsMax / 2;
+const nodes = ["node-a", "node-b"];
+/** Detection time is not tested here. */
+const common = { kind: "busybox", placement: { nodes }, detectionTimeoutMs: 5_000 } as const;
+const template: ManifestOptions = { ...common, name: "web", address: "10.77.0.61", volumeMode: "Block" };
+const adopted: ManifestOptions = { ...common, name: "db", address: "10.77.0.62" };
+const imported: ManifestOptions = { ...common, name: "mail", address: "10.77.0.63" };
+const vms = [template, adopted, imported];
+
+const hasReason = ({ status }: ProtectedVm, reason: string): boolean =>
+  status?.conditions?.some((each) => each.reason === reason) === true;
+
+export class BackupSteps {
+  readonly #platform: Platform;
+  readonly #backUp: (platform: Platform) => Promise<Backup>;
+  /** Each client writes to sectors of its own, so that older data cannot pass for its writes. */
+  #firstConnection = 0;
+
+  constructor(platform: Platform, backUp: (platform: Platform) => Promise<Backup>) {
+    this.#platform = platform;
+    this.#backUp = backUp;
+  }
+
+  async createVms(storageClassName: string): Promise<void> {
+    const machine = mergeJson(buildMachine({ ...adopted, storageClassName }), { spec: { runStrategy: "Halted" } });
+    await this.#platform.apply(buildProtectedGuest({ ...template, storageClassName }));
+    await this.#platform.apply(machine as ReturnType<typeof buildMachine>);
+    await this.#platform.apply(buildProtection({ ...adopted, storageClassName }));
+    await this.#importVm(storageClassName);
+    await this.#waitFor(isReady);
+  }
+
+  /** Ends the QEMUs on one node. With `Manual`, their replicas stay stale. */
+  async loseReplicas(node: string, reprotect: "Automatic" | "Manual"): Promise<void> {
+    await this.#setReprotect(reprotect);
+    for (const { status } of await this.#waitFor(isReady)) {
+      process.kill(qemuOf(status?.guest ?? "", node), "SIGKILL");
+    }
+    await this.#waitFor(
+      (vm) =>
+        vm.status?.primary?.node !== node &&
+        (reprotect === "Manual" ? vm.status?.staleClaims !== undefined : isReady(vm)),
+    );
+  }
+
+  /** Backs up under writing clients, deletes the namespace and restores it. Returns what the backup has failed to save. */
+  async loseAndRestore(primary: string): Promise<readonly string[]> {
+    const firstConnection = this.#firstConnection;
+    const before = await this.#waitFor(({ status }) => status?.primary?.node === primary);
+    const clients = await Promise.all(vms.map((vm) => ClusterWitness.watch(this.#platform, vm, { firstConnection })));
+    const confirmed = clients.map(({ confirmedCounts }) => confirmedCounts);
+    this.#firstConnection += confirmed[0]?.length ?? 0;
+    const backup = await this.#backUp(this.#platform);
+    // The VMs get ahead of their backup.
+    await Promise.all(clients.map((client) => client.waitForReplies().then(() => client.expectNothingLost())));
+
+    log("deleting the namespace");
+    await kubectl(this.#platform, "label", "namespace", tenantNamespace, "twinrun.dev/allow-delete=true");
+    await kubectl(this.#platform, "delete", "namespace", tenantNamespace, `--timeout=${TIMEOUT_MS}ms`);
+    expect(await kubectl(this.#platform, "get", "guestpairs", "--all-namespaces", "--output=name")).toBe("");
+
+    log("restoring");
+    await backup.restore();
+    await this.#confirm(primary);
+    for (const [index, { status }] of (await this.#waitFor(isReady)).entries()) {
+      expect(status).toMatchObject({ guest: before[index]?.status?.guest, primary: { node: primary } });
+      expect(status?.retiredVolumes).toBeUndefined();
+      const guest = status?.guest ?? "";
+      const disks = nodes.map((node) =>
+        vms[index] === template ? rootOf(guest, node) + devicePathOf("disk") : diskOf(guest, node),
+      );
+      for (const [connection, count] of (confirmed[index] ?? []).entries()) {
+        expect(count).toBeGreaterThan(0);
+        expect(disks.flatMap((disk) => findMissingInImage([disk], firstConnection + connection, count) ?? [])).toEqual(
+          [],
+        );
+      }
+      // The two snapshots were taken at different times.
+      execFileSync("cmp", [`--bytes=${defaultDiskBytes.busybox}`, ...disks]);
+      log(`${guest} is protected on ${primary}, with ${confirmed[index]?.join(" + ") ?? ""} confirmed writes`);
+    }
+    return backup.failed;
+  }
+
+  async expectServing(): Promise<void> {
+    for (const vm of vms) {
+      const client = await ClusterWitness.watch(this.#platform, vm, { firstConnection: this.#firstConnection });
+      await client.expectNothingLost();
+    }
+  }
+
+  async #confirm(node: string): Promise<void> {
+    const stalled = await this.#waitFor((vm) => hasReason(vm, "RestoreUnconfirmed"));
+    expect(await kubectl(this.#platform, "get", "vmi", "-n", tenantNamespace, "--output=name")).toBe("");
+    for (const { metadata, status } of stalled) {
+      expect(JSON.stringify(status?.conditions)).toContain(`--force-owner ${node}`);
+      const flags = ["--force-owner", node, "--reason", "restore", "--i-know-the-other-side-is-down", "--yes"];
+      await twinrun(this.#platform, "failover", metadata.name, "-n", tenantNamespace, ...flags);
+    }
+    await this.#setReprotect("Automatic");
+  }
+
+  async #importVm(storageClassName: string): Promise<void> {
+    const directory = mkdtempSync(join(tmpdir(), "twinrun-backup-"));
+    const [image, manifest] = [join(directory, "disk.raw"), join(directory, "vm.json")];
+    const spec = {
+      template: { spec: { volumes: null, domain: { devices: { disks: null } } } },
+      dataVolumeTemplates: null,
+    };
+    try {
+      writeFileSync(image, "imported");
+      truncateSync(image, defaultDiskBytes.busybox);
+      const vm = mergeJson(buildProtectedGuest({ ...imported, storageClassName }), {
+        spec: { virtualMachineTemplate: { spec } },
+      });
+      writeFileSync(manifest, JSON.stringify(vm));
+      const flags = ["--template", manifest, "--storage-class", storageClassName, "-n", tenantNamespace];
+      await twinrun(this.#platform, "import", image, "--format", "raw", ...flags);
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  }
+
+  async #setReprotect(reprotect: string): Promise<void> {
+    const patch = `--patch=${JSON.stringify({ spec: { failover: { reprotect } } })}`;
+    await kubectl(
+      this.#platform,
+      "patch",
+      "pvm",
+      ...vms.map(({ name }) => name),
+      "-n",
+      tenantNamespace,
+      "--type=merge",
+      patch,
+    );
+  }
+
+  #waitFor(condition: (vm: ProtectedVm) => boolean): Promise<readonly ProtectedVm[]> {
+    return Promise.all(vms.map(({ name }) => this.#platform.waitForProtectedVm(name, condition, TIMEOUT_MS)));
+  }
+}
