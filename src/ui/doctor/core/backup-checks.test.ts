@@ -46,7 +46,13 @@ const vaultOn = (node: string): Json => ({ pods: known([buildPod("vault", node)]
 const withBucket = mergeJson(buildWorkload("vault"), {
   spec: { template: { spec: { volumes: [{ name: "copies" }] } } },
 });
-const late = { conditions: [buildCondition("RecoveryPointFresh", "False", "Late", "it is too old")] };
+const freshness = (status: "True" | "False" | "Unknown", reason: string): Json => ({
+  conditions: [buildCondition("RecoveryPointFresh", status, reason, "as reported")],
+});
+const sides = [
+  { node: "node-a", links: [{ name: "ring", host: "198.51.100.1" }] },
+  { node: "node-b", links: [{ name: "ring", host: "198.51.100.2" }] },
+];
 const own = "twinrun-snapshots";
 
 test.each([
@@ -63,7 +69,33 @@ test.each([
     level: "warning",
     message: "no recovery",
   },
-  { when: "with a late point", status: late, level: "warning", message: "5m old" },
+  { when: "with a late point", status: freshness("False", "Late"), level: "warning", message: "5m old" },
+  { when: "of which nothing is heard", status: freshness("Unknown", "NotReported"), level: "warning", message: "5m" },
+  { when: "while it is stopped", status: freshness("Unknown", "NotRunning"), level: "note", message: "as reported" },
+  { when: "at a link's address", host: "198.51.100.2", level: "warning", message: "on node-b, which is one of" },
+  {
+    when: "on a server that is down",
+    policy: own,
+    cluster: vaultOn("node-b"),
+    status: { primary: null, standby: null },
+    level: "warning",
+    message: "on node-b",
+  },
+  {
+    when: "in the cluster, and an unreadable GuestPair",
+    policy: own,
+    cluster: vaultOn("node-b"),
+    pair: denied,
+    level: "unknown",
+    message: "forbidden",
+  },
+  {
+    when: "behind a port of a third node",
+    host: "10.0.0.1",
+    cluster: { ...vaultOn("node-b"), nodes: known([buildNode("node-c")]), vaultHosts: ["twinrun-vault"] },
+    level: "warning",
+    message: "on node-b",
+  },
   { when: "of an unreadable policy", cluster: { drPolicies: denied }, level: "unknown", message: "forbidden" },
   { when: "at its server's address", host: "10.0.0.1", level: "warning", message: "on node-a, which is one of" },
   {
@@ -89,14 +121,15 @@ test.each([
     level: "note",
     message: "S3",
   },
-])("a VM with a vault $when", ({ policy = "far", host = "192.0.2.20", cluster, status = {}, level, message }) => {
+])("a VM with a vault $when", (row) => {
+  const { policy = "far", host = "192.0.2.20", cluster, status = {}, pair = known({ spec: { sides } }) } = row;
   const disasterRecovery = { policy, newestPoint: new Date(nowMs - 300_000).toISOString() };
   const vm = mergeJson(buildVmView(), {
     spec: { disasterRecovery: { policyRef: { name: policy } } },
-    status: mergeJson({ disasterRecovery }, status),
+    status: mergeJson({ disasterRecovery, ...freshness("True", "Fresh") }, status),
   });
   const drPolicies = known([{ metadata: { name: policy }, spec: { target: { endpoint: `${host}:7443` } } }]);
-  expect(check({ drPolicies, nodes: known([buildNode("node-a")]), ...cluster }, { vm })).toMatchObject([
-    { check: "Backup", level, message: textWith(message) },
+  expect(check({ drPolicies, nodes: known([buildNode("node-a")]), ...cluster }, { vm, pair })).toMatchObject([
+    { check: "Backup", level: row.level, message: textWith(row.message) },
   ]);
 });

@@ -1,4 +1,5 @@
 /** Doctor's checks of a VM's backup: whether a copy of its data outlives both servers, and whether a product could make one. */
+import type { GuestPairSpec } from "../../../api/guest-pair.ts";
 import { SNAPSHOT_POLICY } from "../../../api/snapshot-vault.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
 import { findVmCondition } from "../../../cluster/core/objects/vm-views.ts";
@@ -33,12 +34,20 @@ function checkPoint(cluster: ClusterFacts, guest: GuestFacts, policy: string): F
     return warning(BACKUP, `the vault of DRPolicy ${policy} has no recovery point of this VM yet`, remedy);
   }
   const point = `the newest recovery point is ${formatAge(cluster.nowMs - Date.parse(recovery.newestPoint))} old`;
-  const location = locateVault(cluster, policy);
+  const location = locateVault(cluster, guest, policy);
   const found = "level" in location ? location : checkLocation(cluster, guest, location, point);
-  const fresh = findVmCondition(guest.vm, "RecoveryPointFresh");
-  return found.level === "ok" && fresh?.status === "False"
-    ? warning(BACKUP, found.message, `fix the condition RecoveryPointFresh: ${fresh.message ?? ""}`)
-    : found;
+  return found.level === "ok" ? checkFreshness(guest, found) : found;
+}
+
+/** The status retains the last points that were reported, also when the vault is gone. */
+function checkFreshness({ vm }: GuestFacts, found: Finding): Finding {
+  const { status, reason, message = "it is not reported" } = findVmCondition(vm, "RecoveryPointFresh") ?? {};
+  if (status === "True") {
+    return found;
+  }
+  return reason === "NotRunning"
+    ? note(BACKUP, `${found.message}, as far as it was last reported; ${message}`)
+    : warning(BACKUP, found.message, `fix the condition RecoveryPointFresh: ${message}`);
 }
 
 /** `node` is undefined for a vault outside the cluster. `isOwn` is true for the chart's. */
@@ -47,37 +56,43 @@ type VaultLocation = { readonly endpoint: string; readonly node: string | undefi
 const reportUnknown = (fact: Known<unknown>, subject: string): Finding =>
   unknownFinding(BACKUP, fact.tag === "known" ? { tag: "absent" } : fact, subject);
 
-const findNodeAt = ({ nodes }: ClusterFacts, host: string): string | undefined =>
+/** The ProtectedVM's status omits the replicas of a stopped VM, and one whose server is down. */
+const listReplicas = ({ pair }: GuestFacts): GuestPairSpec["sides"] => valueOr(pair, undefined)?.spec?.sides ?? [];
+
+const isServer = (guest: GuestFacts, name: string): boolean => listReplicas(guest).some(({ node }) => node === name);
+
+const findNodeAt = ({ nodes }: ClusterFacts, guest: GuestFacts, host: string): string | undefined =>
   valueOr(nodes, []).find(({ status }) => (status?.addresses ?? []).some(({ address }) => address === host))?.metadata
-    .name;
+    .name ?? listReplicas(guest).find(({ links }) => links.some((link) => link.host === host))?.node;
 
 const findVaultNode = ({ pods }: ClusterFacts): string | undefined =>
   valueOr(pods, []).find((pod) => componentOf(pod) === "vault")?.spec?.nodeName;
 
 /** Returns a finding if the location is unknown. */
-function locateVault(cluster: ClusterFacts, policy: string): VaultLocation | Finding {
+function locateVault(cluster: ClusterFacts, guest: GuestFacts, policy: string): VaultLocation | Finding {
   const { drPolicies, pods, vaultHosts = [] } = cluster;
   const endpoint = valueOr(drPolicies, []).find(({ metadata }) => metadata.name === policy)?.spec?.target?.endpoint;
   if (endpoint === undefined) {
     return reportUnknown(drPolicies, `DRPolicy ${policy}`);
   }
   const host = endpoint.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
-  if (policy !== SNAPSHOT_POLICY && !vaultHosts.includes(host)) {
-    return { endpoint, node: findNodeAt(cluster, host), isOwn: false };
+  const addressed = findNodeAt(cluster, guest, host);
+  // A Service may forward from any node to the cluster's own vault.
+  const mayBeForwarded = addressed !== undefined && vaultHosts.length > 0 && !isServer(guest, addressed);
+  if (policy !== SNAPSHOT_POLICY && !vaultHosts.includes(host) && !mayBeForwarded) {
+    return { endpoint, node: addressed, isOwn: false };
   }
   const node = findVaultNode(cluster);
   return node === undefined ? reportUnknown(pods, "pod of the cluster's own vault") : { endpoint, node, isOwn: true };
 }
 
-const listServers = ({ vm: { status } }: GuestFacts): readonly (string | undefined)[] => [
-  status?.primary?.node,
-  status?.standby?.node,
-];
-
 function checkLocation(cluster: ClusterFacts, guest: GuestFacts, location: VaultLocation, point: string): Finding {
   const { endpoint, node, isOwn } = location;
   const message = `${point}, in the vault ${node === undefined ? `at ${endpoint}` : `on ${node}`}`;
-  if (node === undefined || !listServers(guest).includes(node)) {
+  if (node !== undefined && guest.pair.tag !== "known") {
+    return unknownFinding(BACKUP, guest.pair, "GuestPair");
+  }
+  if (node === undefined || !isServer(guest, node)) {
     return ok(BACKUP, message);
   }
   return isOwn && hasBucket(cluster)
