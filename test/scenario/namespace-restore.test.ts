@@ -19,6 +19,7 @@ const VMS = {
 };
 const FAIL_OVER = "kill node-a; wait 15";
 const RUN_ALONE_ON_B = "power node-a off; wait 3";
+const RESTORE_LABEL = "velero.io/restore-name";
 const CLAIM = "PersistentVolumeClaim";
 
 const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
@@ -61,7 +62,10 @@ function backUp(scenario: OperatorScenario, name = "first"): Backup {
 /** Skips the objects that exist, as Velero does. */
 function restore({ cluster }: OperatorScenario, { objects, volumes }: Backup): void {
   for (const object of objects.filter(({ kind, metadata }) => cluster.get(kind, metadata) === undefined)) {
-    const claim = cluster.put(edit(object, { uid: uuidOf(`${cluster.seconds} ${JSON.stringify(object.metadata)}`) }));
+    const uid = uuidOf(`${cluster.seconds} ${JSON.stringify(object.metadata)}`);
+    const isLabeled = object.metadata.labels?.[RESTORE_LABEL] !== undefined;
+    const labels = isLabeled ? { [RESTORE_LABEL]: `restore-${cluster.seconds}` } : {};
+    const claim = cluster.put(edit(object, { uid, labels }));
     const saved = volumes.find((volume) => object.kind === CLAIM && volume.claim === `shop/${object.metadata.name}`);
     if (saved !== undefined) {
       Object.assign(cluster.volumes.fill(claim, saved.disk), {
@@ -156,7 +160,7 @@ describe("a restore", () => {
     await run(scenario, "delete web; wait 30");
     expect(scenario.names()).toEqual([`${CLAIM} shop/web-disk`]);
     restore(scenario, backup);
-    await expectRefused(scenario, `${CLAIM} web-disk does not come from the backup`);
+    await expectRefused(scenario, `${CLAIM} web-disk was not restored with`);
   });
 
   test("does not touch the original VirtualMachine, which runs without protection", async () => {
@@ -165,9 +169,20 @@ describe("a restore", () => {
     await run(scenario, "delete web; wait 30");
     const original = structuredClone([find(scenario, "VirtualMachine"), find(scenario, "VirtualMachineInstance")]);
     restore(scenario, backup);
-    await expectRefused(scenario, "VirtualMachine web does not come from the backup");
+    await expectRefused(scenario, "VirtualMachine web was not restored with");
     await run(scenario, "delete web; wait 10");
     expect([find(scenario, "VirtualMachine"), find(scenario, "VirtualMachineInstance")]).toEqual(original);
+  });
+
+  test.each([
+    ["imported", `${CLAIM} web-disk`],
+    ["adopted", "VirtualMachine web"],
+  ] as const)("does not take an %s VM that has run since an earlier restore for its backup", async (kind, object) => {
+    const [backup, scenario] = [await backUpAfter(failedOver(kind)), await start()];
+    restore(scenario, backup);
+    await run(scenario, "wait 3; force web node-b certain; wait 24; delete web; wait 30");
+    restore(scenario, backup);
+    await expectRefused(scenario, `${object} was not restored with`);
   });
 
   test("does not mix the claims of two backups", async () => {
@@ -177,7 +192,7 @@ describe("a restore", () => {
     restore(scenario, first);
     await run(scenario, "wait 3; delete web; wait 3");
     restore(scenario, backUp(original, "second"));
-    await expectRefused(scenario, "does not come from the backup");
+    await expectRefused(scenario, "was not restored with");
   });
 
   test("that is cancelled leaves the volumes, and no GuestPair for the next one", async () => {
@@ -201,10 +216,7 @@ describe("a restore", () => {
 
   test("without the label that only an administrator may set gets no GuestPair", async () => {
     const [backup, scenario] = [await backUpAfter(failedOver("template")), await start()];
-    restore(
-      scenario,
-      changeObjects(backup, "ProtectedVM", { metadata: { labels: { "velero.io/restore-name": null } } }),
-    );
+    restore(scenario, changeObjects(backup, "ProtectedVM", { metadata: { labels: { [RESTORE_LABEL]: null } } }));
     await expectStalled(scenario, "RestoreIncomplete", "twinrun.dev/restored=true");
     expect(scenario.cluster.listPairs()).toEqual([]);
   });

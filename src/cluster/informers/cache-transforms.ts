@@ -23,7 +23,7 @@ import {
   type Volume,
 } from "../core/objects/cluster-objects.ts";
 import { readPluggableParts, summarizeInstance, type InstanceStatus } from "../core/objects/instance-summary.ts";
-import { BACKUP_LABEL, POPULATED_ANNOTATION, SKIP_RESTORE_ANNOTATION } from "../core/objects/backup-tools.ts";
+import { POPULATED_ANNOTATION, RESTORE_LABELS, SKIP_RESTORE_ANNOTATION } from "../core/objects/backup-tools.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
 import { DISRUPTIVE_REQUESTS } from "../core/objects/request-time.ts";
@@ -240,7 +240,7 @@ export function trimClaim(object: RawObject): Trimmed<Claim> {
     kind: object.kind,
     metadata: {
       ...trimToTwinrunKeys(object, {
-        labels: [STATE_CLAIM_LABEL, BACKUP_LABEL],
+        labels: [STATE_CLAIM_LABEL, ...RESTORE_LABELS],
         annotations: [PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION, BETA_CLASS_ANNOTATION],
       }),
       ...trimOwners(object),

@@ -1,7 +1,7 @@
 /** The labels and annotations of Velero, its KubeVirt plugin and CDI that matter to a restore. */
 
-/** Velero labels every object that it restores with the name of its backup. */
-export const BACKUP_LABEL = "velero.io/backup-name";
+/** Velero labels every object that it restores with the names of the backup and of the restore. */
+export const RESTORE_LABELS = ["velero.io/backup-name", "velero.io/restore-name"] as const;
 
 /** CDI creates no claim for a DataVolume with this annotation. The plugin adds it to each complete one in a backup. */
 export const POPULATED_ANNOTATION = "cdi.kubevirt.io/storage.prePopulated";

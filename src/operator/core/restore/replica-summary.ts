@@ -25,7 +25,7 @@ import { parseJsonObject } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { decideOwnerNote } from "../replicas/pair-update.ts";
 
-const RESTORED_LABELS = ["velero.io/restore-name", "twinrun.dev/restored"];
+const TRUST_LABELS = ["velero.io/restore-name", "twinrun.dev/restored"];
 
 const summarySide = z.object({ node: shortName(), vmi: z.object({ namespace: objectName(), name: objectName() }) });
 
@@ -92,7 +92,7 @@ function encodeSummary(view: PairView): string | undefined {
 /** Undefined unless the ProtectedVM was restored under its own name, into the namespace of both replicas. */
 export function readSummary({ protectedVm: { metadata } }: Observed<"protectedVm">): ReplicaSummary | undefined {
   const summary = replicaSummary.safeParse(parseJsonObject(metadata.annotations?.[SUMMARY_ANNOTATION])).data;
-  if (summary === undefined || !RESTORED_LABELS.some((label) => metadata.labels?.[label] !== undefined)) {
+  if (summary === undefined || !TRUST_LABELS.some((label) => metadata.labels?.[label] !== undefined)) {
     return undefined;
   }
   const isOwn = summary.notes.id !== undefined && summary.notes.id === readAnnotatedId(metadata);

@@ -228,8 +228,8 @@ function findMixedObjects(context: GuestContext, view: PairView): RestoreStall |
   return object === undefined
     ? undefined
     : incomplete(
-        `${object} does not come from the backup of this ProtectedVM, and may have newer data or be in use: delete the ` +
-          "ProtectedVM, which leaves the volumes. To return to the backup, also delete that object, and restore again",
+        `${object} was not restored with this ProtectedVM, and may have newer data or be in use: delete the ` +
+          "ProtectedVM, which leaves the volumes. To discard their data, also delete the VM's other objects, and restore again",
       );
 }
 

@@ -4,7 +4,7 @@ import { type PairSide, type PairView, peerOf } from "../../../cluster/core/gues
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
-import { BACKUP_LABEL, POPULATED_ANNOTATION } from "../../../cluster/core/objects/backup-tools.ts";
+import { POPULATED_ANNOTATION, RESTORE_LABELS } from "../../../cluster/core/objects/backup-tools.ts";
 import { type Claim, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Outcome, PairFacts } from "../../../cluster/core/operation.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -55,8 +55,8 @@ export function findDatalessClaim(context: GuestContext, view: PairView, side: P
 }
 
 /**
- * Finds an object that does not come from the ProtectedVM's backup, which has these `notes`. A backup tool skips what exists, so
- * this may be the original, which may still run. The backup does not show which replica is current then.
+ * Finds an object that was not restored with the ProtectedVM, whose backup has these `notes`. A backup tool skips what exists, so
+ * this may be the original, or come from an earlier restore of the same backup. It may have newer data, and may still be in use.
  */
 export function findUnrestoredObject(
   context: GuestContext,
@@ -64,14 +64,15 @@ export function findUnrestoredObject(
   notes: Pick<GuestNotes, "virtualMachineUid" | "claims">,
 ): string | undefined {
   const { source, observed } = context;
-  const backup = observed.protectedVm.metadata.labels?.[BACKUP_LABEL];
+  const { labels = {} } = observed.protectedVm.metadata;
   const originals = [
     notes.virtualMachineUid,
     ...Object.values(notes.claims ?? {}).flatMap((uids) => Object.values(uids)),
   ];
   const claims = sides.flatMap((side) => listDataClaims(context, side)).map(({ claim }) => claim);
   const found = [...(source.virtualMachine === undefined ? [] : [source.virtualMachine]), ...claims].find(
-    ({ metadata }) => originals.includes(metadata.uid) || metadata.labels?.[BACKUP_LABEL] !== backup,
+    ({ metadata }) =>
+      originals.includes(metadata.uid) || RESTORE_LABELS.some((key) => metadata.labels?.[key] !== labels[key]),
   );
   return found && `${found.kind} ${found.metadata.name}`;
 }
