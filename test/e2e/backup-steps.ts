@@ -48,23 +48,22 @@ export class BackupSteps {
     await this.#waitFor(isReady);
   }
 
-  /** Ends the QEMUs on one node. With `Manual`, their replicas stay stale. */
-  async loseReplicas(node: string, reprotect: "Automatic" | "Manual"): Promise<void> {
-    await this.#setReprotect(reprotect);
-    for (const { status } of await this.#waitFor(isReady)) {
-      process.kill(qemuOf(status?.guest ?? "", node), "SIGKILL");
-    }
-    await this.#waitFor(
-      (vm) =>
-        vm.status?.primary?.node !== node &&
-        (reprotect === "Manual" ? vm.status?.staleClaims !== undefined : isReady(vm)),
-    );
+  /** Ends the primary's QEMU. With `Manual`, its replica stays stale. */
+  async failOver(name: string, reprotect: "Automatic" | "Manual"): Promise<void> {
+    await this.#setReprotect(name, reprotect);
+    const { guest = "", primary } = (await this.#platform.waitUntilReady(name, TIMEOUT_MS)).status ?? {};
+    process.kill(qemuOf(guest, primary?.node ?? ""), "SIGKILL");
+    const hasSettled = (vm: ProtectedVm): boolean =>
+      ![undefined, primary?.node].includes(vm.status?.primary?.node) &&
+      (reprotect === "Manual" ? vm.status?.staleClaims !== undefined : isReady(vm));
+    await this.#platform.waitForProtectedVm(name, hasSettled, TIMEOUT_MS);
   }
 
   /** Backs up under writing clients, deletes the namespace and restores it. Returns what the backup has failed to save. */
-  async loseAndRestore(primary: string): Promise<readonly string[]> {
+  async loseAndRestore(): Promise<readonly string[]> {
     const firstConnection = this.#firstConnection;
-    const before = await this.#waitFor(({ status }) => status?.primary?.node === primary);
+    const before = await this.#waitFor(({ status }) => status?.primary !== undefined);
+    const primaries = before.map(({ status }) => status?.primary?.node ?? "");
     const clients = await Promise.all(vms.map((vm) => ClusterWitness.watch(this.#platform, vm, { firstConnection })));
     const confirmed = clients.map(({ confirmedCounts }) => confirmedCounts);
     this.#firstConnection += confirmed[0]?.length ?? 0;
@@ -79,8 +78,9 @@ export class BackupSteps {
 
     log("restoring");
     await backup.restore();
-    await this.#confirm(primary);
+    await this.#confirm(primaries);
     for (const [index, { status }] of (await this.#waitFor(isReady)).entries()) {
+      const primary = primaries[index] ?? "";
       expect(status).toMatchObject({ guest: before[index]?.status?.guest, primary: { node: primary } });
       expect(status?.retiredVolumes).toBeUndefined();
       const guest = status?.guest ?? "";
@@ -107,15 +107,16 @@ export class BackupSteps {
     }
   }
 
-  async #confirm(node: string): Promise<void> {
+  async #confirm(primaries: readonly string[]): Promise<void> {
     const stalled = await this.#waitFor((vm) => hasReason(vm, "RestoreUnconfirmed"));
     expect(await kubectl(this.#platform, "get", "vmi", "-n", tenantNamespace, "--output=name")).toBe("");
-    for (const { metadata, status } of stalled) {
+    for (const [index, { metadata, status }] of stalled.entries()) {
+      const node = primaries[index] ?? "";
       expect(JSON.stringify(status?.conditions)).toContain(`--force-owner ${node}`);
       const flags = ["--force-owner", node, "--reason", "restore", "--i-know-the-other-side-is-down", "--yes"];
       await twinrun(this.#platform, "failover", metadata.name, "-n", tenantNamespace, ...flags);
+      await this.#setReprotect(metadata.name, "Automatic");
     }
-    await this.#setReprotect("Automatic");
   }
 
   async #importVm(storageClassName: string): Promise<void> {
@@ -139,18 +140,9 @@ export class BackupSteps {
     }
   }
 
-  async #setReprotect(reprotect: string): Promise<void> {
+  async #setReprotect(name: string, reprotect: string): Promise<void> {
     const patch = `--patch=${JSON.stringify({ spec: { failover: { reprotect } } })}`;
-    await kubectl(
-      this.#platform,
-      "patch",
-      "pvm",
-      ...vms.map(({ name }) => name),
-      "-n",
-      tenantNamespace,
-      "--type=merge",
-      patch,
-    );
+    await kubectl(this.#platform, "patch", "pvm", name, "-n", tenantNamespace, "--type=merge", patch);
   }
 
   #waitFor(condition: (vm: ProtectedVm) => boolean): Promise<readonly ProtectedVm[]> {

@@ -159,31 +159,20 @@ describeOnCluster(import.meta.filename)("a backup of the namespace", () => {
   }, faultMsMax);
 
   test(
-    "restores protected VMs with every write that was confirmed before it",
+    "has every write that was confirmed before it: in sync, after a failover, and with a stale standby",
     async () => {
-      expect(await steps.loseAndRestore("node-a")).toEqual([]);
+      await Promise.all([steps.failOver("mail", "Automatic"), steps.failOver("db", "Manual")]);
+      expect(await steps.loseAndRestore()).toEqual(["db-disk"]);
     },
     faultMsMax,
   );
 
   test(
-    "does so after a failover",
+    "of restored VMs does so too, without a Block claim and an imported one",
     async () => {
-      await steps.loseReplicas("node-a", "Automatic");
-      expect(await steps.loseAndRestore("node-b")).toEqual([]);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "does so without the claims of stale standbys, which are the VMs' original ones",
-    async () => {
-      await steps.loseReplicas("node-a", "Manual");
-      expect(await steps.loseAndRestore("node-b")).toEqual([
-        "db-disk",
-        "mail-disk",
-        expect.stringMatching(/^web-disk/),
-      ]);
+      await Promise.all([steps.failOver("web", "Manual"), steps.failOver("mail", "Automatic")]);
+      await steps.failOver("mail", "Manual");
+      expect(await steps.loseAndRestore()).toEqual([expect.stringMatching(/^disk-/), "mail-disk"]);
       await steps.expectServing();
     },
     faultMsMax,
