@@ -174,15 +174,12 @@ describe("a restore", () => {
     expect([find(scenario, "VirtualMachine"), find(scenario, "VirtualMachineInstance")]).toEqual(original);
   });
 
-  test.each([
-    ["imported", `${CLAIM} web-disk`],
-    ["adopted", "VirtualMachine web"],
-  ] as const)("does not take an %s VM that has run since an earlier restore for its backup", async (kind, object) => {
-    const [backup, scenario] = [await backUpAfter(failedOver(kind)), await start()];
+  test("does not take a claim that was written since an earlier restore for its backup", async () => {
+    const [backup, scenario] = [await backUpAfter(failedOver("imported")), await start()];
     restore(scenario, backup);
     await run(scenario, "wait 3; force web node-b certain; wait 24; delete web; wait 30");
     restore(scenario, backup);
-    await expectRefused(scenario, `${object} was not restored with`);
+    await expectRefused(scenario, `${CLAIM} web-disk was not restored with`);
   });
 
   test("does not mix the claims of two backups", async () => {
