@@ -68,19 +68,22 @@ const findNodeAt = ({ nodes }: ClusterFacts, guest: GuestFacts, host: string): s
 const findVaultNode = ({ pods }: ClusterFacts): string | undefined =>
   valueOr(pods, []).find((pod) => componentOf(pod) === "vault")?.spec?.nodeName;
 
+/** The vault's Service may forward to it from a port of any node. */
+function mayReachOwnVault(cluster: ClusterFacts, guest: GuestFacts, host: string): boolean {
+  const [{ vaultHosts = [] }, node] = [cluster, findNodeAt(cluster, guest, host)];
+  return vaultHosts.includes(host) || (vaultHosts.length > 0 && node !== undefined && !isServer(guest, node));
+}
+
 /** Returns a finding if the location is unknown. */
 function locateVault(cluster: ClusterFacts, guest: GuestFacts, policy: string): VaultLocation | Finding {
-  const { drPolicies, pods, vaultHosts = [] } = cluster;
+  const { drPolicies, pods } = cluster;
   const endpoint = valueOr(drPolicies, []).find(({ metadata }) => metadata.name === policy)?.spec?.target?.endpoint;
   if (endpoint === undefined) {
     return reportUnknown(drPolicies, `DRPolicy ${policy}`);
   }
   const host = endpoint.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
-  const addressed = findNodeAt(cluster, guest, host);
-  // A Service may forward from any node to the cluster's own vault.
-  const mayBeForwarded = addressed !== undefined && vaultHosts.length > 0 && !isServer(guest, addressed);
-  if (policy !== SNAPSHOT_POLICY && !vaultHosts.includes(host) && !mayBeForwarded) {
-    return { endpoint, node: addressed, isOwn: false };
+  if (policy !== SNAPSHOT_POLICY && !mayReachOwnVault(cluster, guest, host)) {
+    return { endpoint, node: findNodeAt(cluster, guest, host), isOwn: false };
   }
   const node = findVaultNode(cluster);
   return node === undefined ? reportUnknown(pods, "pod of the cluster's own vault") : { endpoint, node, isOwn: true };
