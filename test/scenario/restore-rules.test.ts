@@ -59,6 +59,8 @@ test.each([
   ["from Velero", { labels }, true],
   ["from another product", { labels: { "twinrun.dev/restored": "true" } }, true],
   ["without a restore's label", {}, false],
+  ["without any label", { labels: null }, false],
+  ["that is missing", { labels, annotations: null }, false],
   ["under another name", { labels, name: "copy" }, false],
   ["in another namespace", { labels, namespace: "test" }, false],
   ["with another id", { labels, annotations: { [ID_ANNOTATION]: "shop/web/other" } }, false],
@@ -93,6 +95,12 @@ test.each([
   ["a claim has no labels", {}, { labels: null }, CLAIM],
 ])("the foreign object, if %s", (_, vm, claim, expected) => {
   expect(findUnrestoredObject(restore({ metadata: vm }, { metadata: claim }), view, view.notes)).toBe(expected);
+});
+
+test("a VM without a VirtualMachine has only its claims checked", () => {
+  const restored = restore({ metadata: { labels: null } }, {});
+  const source = { ...restored.source, virtualMachine: undefined };
+  expect(findUnrestoredObject({ ...restored, source }, view, view.notes)).toBeUndefined();
 });
 
 const unrecorded = { notes: { ...view.notes, claims: undefined } };
