@@ -506,6 +506,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await cluster.remove(ref);
       await expectGone("back", sample.guest);
 
+      // No garbage collector runs here, so the original claims stand in for restored ones.
+      for (const mark of sample.marks) {
+        const metadata = { labels: { "velero.io/restore-name": "test" } };
+        await cluster.patch({ kind: claims, namespace: "shop", name: `system-${mark}` }, { metadata });
+      }
       const withoutSummary = mergeJson(vm, {
         metadata: { annotations: { "twinrun.dev/replicas": null } },
       }) as typeof vm;

@@ -5,12 +5,9 @@
  * Tenants can write annotations. So a summary counts only together with a label that marks a restored object, and the chart's
  * policies/owner-overrides.yaml reserves that combination for users who may create GuestPairs.
  */
-import { z } from "zod";
 import { planFailover } from "../../../api/fault-tolerance.ts";
-import { objectName, shortName } from "../../../api/fields.ts";
 import { guestNameOf } from "../../../api/guest-names.ts";
-import { diskSizes } from "../../../api/hardware-spec.ts";
-import { guestNotes } from "../../../api/notes-schema.ts";
+import { type ReplicaSummary, replicaSummary } from "../../../api/summary-schema.ts";
 import { findOwnerSide } from "../../../cluster/core/guest/power-view.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { DesiredPair, Observed } from "../../../cluster/core/guest/plan-types.ts";
@@ -26,42 +23,6 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { decideOwnerNote } from "../replicas/pair-update.ts";
 
 const TRUST_LABELS = ["velero.io/restore-name", "twinrun.dev/restored"];
-
-const summarySide = z.object({ node: shortName(), vmi: z.object({ namespace: objectName(), name: objectName() }) });
-
-/** Leaves out work in progress, retired volumes, which a restore finds again, and whatever the operator can recompute. */
-const replicaSummary = z.object({
-  sides: z.tuple([summarySide, summarySide]),
-  disks: z.array(z.string()),
-  diskSizes: diskSizes.optional(),
-  notes: guestNotes.pick({
-    id: true,
-    series: true,
-    owner: true,
-    recovered: true,
-    first: true,
-    origin: true,
-    exemptions: true,
-    machine: true,
-    translatedNetworks: true,
-    inSyncTerm: true,
-    virtualMachineUid: true,
-    macs: true,
-    claims: true,
-    hashedDisks: true,
-    override: true,
-    unfetched: true,
-    copied: true,
-    copiedToOrigin: true,
-    claimHolder: true,
-    blank: true,
-    resize: true,
-    followsRunStrategy: true,
-    running: true,
-  }),
-});
-
-type ReplicaSummary = z.output<typeof replicaSummary>;
 
 /** Precedes the other actions, whose refusal must not leave a former owner in the summary. */
 export function planSummary({ observed, view }: VmFacts<"observed" | "view">): Outcome | undefined {
