@@ -30,7 +30,7 @@ import { buildDrPolicy, buildSeenFault, courierStatus } from "../fixtures/cluste
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { encodeOverrideRequest } from "../../src/api/requests.ts";
-import { asRestored } from "../fixtures/cluster/restored-object.ts";
+import { asRestored, asRestoredFrom } from "../fixtures/cluster/restored-object.ts";
 
 const root = resolve(import.meta.dirname, "../..");
 const startMsMax = 300_000;
@@ -446,7 +446,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       );
       expect(readObjects(standby.spec, "networks")[0]).toMatchObject({ multus: { networkName: "lan" } });
       expect(standby.metadata.ownerReferences).toBeUndefined();
-      expect(primary.metadata.ownerReferences).toBeUndefined();
+      expect(primary.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", name: "web" }]);
       expect((await waitFor(dataVolumes, "shop", `system-${second}`)).spec).toMatchObject({
         source: { blank: {} },
         pvc: { resources: { requests: { storage: "11Gi" } }, storageClassName: "fast-b" },
@@ -506,15 +506,20 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await cluster.remove(ref);
       await expectGone("back", sample.guest);
 
-      // No garbage collector runs here, so the original claims stand in for restored ones.
+      // No controller removes the original claims here, and the operator refuses to take those for restored ones.
       for (const mark of sample.marks) {
-        const metadata = { labels: { "velero.io/restore-name": "test" } };
-        await cluster.patch({ kind: claims, namespace: "shop", name: `system-${mark}` }, { metadata });
+        const claimRef = { kind: claims, namespace: "shop", name: `system-${mark}` };
+        const claim = await waitFor(claims, "shop", claimRef.name);
+        await cluster.patch(claimRef, { metadata: { finalizers: null } });
+        await cluster.remove(claimRef);
+        await cluster.create(asRestoredFrom("nightly", claim, "snapshot"), { fieldManager: "restore" });
       }
       const withoutSummary = mergeJson(vm, {
         metadata: { annotations: { "twinrun.dev/replicas": null } },
       }) as typeof vm;
-      await cluster.create(asRestored(how === "rebuilt" ? vm : withoutSummary), { fieldManager: "restore" });
+      await cluster.create(asRestoredFrom("nightly", how === "rebuilt" ? vm : withoutSummary), {
+        fieldManager: "restore",
+      });
       if (how === "restored") {
         await waitForCondition("back", "Stalled", "RestoreIncomplete");
         const annotations = { ...pair.metadata.annotations, "twinrun.dev/start": "true" };
