@@ -217,3 +217,8 @@ guests.cdDrive:
   since: 0.5.0
   default: true
   earlier: false
+guests.omitOwnerReference:
+  since: 0.5.0
+  default: true
+  earlier: false
+  effect: Velero reports each backup of a template or imported VM as PartiallyFailed

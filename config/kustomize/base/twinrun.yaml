@@ -323,6 +323,7 @@ data:
       "guests.move": true,
       "guests.moveEitherReplica": false,
       "guests.namespace": "",
+      "guests.omitOwnerReference": false,
       "guests.omitReadyWhenStopped": false,
       "guests.probeHosts": false,
       "guests.raiseMemoryLimits": false,
@@ -374,6 +375,10 @@ data:
       "guests.moveEitherReplica": {
         "default": true,
         "effect": "an adopted VM stays unprotected while the node of its own volumes is down, even if a third node is eligible"
+      },
+      "guests.omitOwnerReference": {
+        "default": true,
+        "effect": "Velero reports each backup of a template or imported VM as PartiallyFailed"
       },
       "guests.omitReadyWhenStopped": {
         "default": true,
@@ -8403,6 +8408,8 @@ spec:
               value: "false"
             - name: TWINRUN_PROBE_HOSTS
               value: "false"
+            - name: TWINRUN_OMIT_OWNER_REFERENCE
+              value: "false"
             - name: TWINRUN_MOVE_EITHER_REPLICA
               value: "false"
             - name: TWINRUN_UNIQUE_HOSTNAMES
@@ -9942,12 +9949,13 @@ spec:
       expression: variables.before[?'twinrun.dev/last-override'].orValue('')
     - name: asked
       expression: variables.after[?'twinrun.dev/force-owner'].orValue('')
-    # The annotation before and after, as far as the operator trusts it.
     - name: replicas
+      expression: variables.after[?'twinrun.dev/replicas'].orValue('')
+    # Before and after: whether a label makes the operator trust that annotation.
+    - name: restored
       expression: >-
         [oldObject, object].map(each, each != null
-        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, each.metadata.?labels[?key].hasValue())
-        ? each.metadata.?annotations[?'twinrun.dev/replicas'].orValue('') : '')
+        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, each.metadata.?labels[?key].hasValue()))
     # JSON-escaped.
     - name: name
       expression: request.userInfo.username.replace('\\', '\\\\').replace('"', '\\"')
@@ -9964,12 +9972,15 @@ spec:
         oldObject == null || variables.after[?'twinrun.dev/last-override'].orValue('') in ['', variables.last]
       message: "annotation twinrun.dev/last-override is reserved for Twinrun: do not change it"
       reason: Forbidden
+    # Also without the label, because an administrator's backup and restore would add that.
     - expression: >-
-        variables.replicas[1] in ['', variables.replicas[0]]
+        variables.replicas == ''
+        || (variables.replicas == variables.before[?'twinrun.dev/replicas'].orValue('')
+        && (variables.restored[0] || !variables.restored[1]))
         || authorizer.group('twinrun.dev').resource('guestpairs').namespace('twinrun').check('create').allowed()
       message: >-
-        only a user who may create GuestPairs can set annotation twinrun.dev/replicas on a restored ProtectedVM:
-        have an administrator restore it, or remove the annotation
+        only a user who may create GuestPairs can set annotation twinrun.dev/replicas, or label a ProtectedVM that has it
+        as restored: remove the annotation, or have an administrator restore the VM
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/primary-deletion.yaml

@@ -49,6 +49,7 @@ patches:
             "guests.move": false,
             "guests.moveEitherReplica": false,
             "guests.namespace": "twinrun-guests",
+            "guests.omitOwnerReference": false,
             "guests.omitReadyWhenStopped": false,
             "guests.probeHosts": false,
             "guests.raiseMemoryLimits": false,
@@ -160,6 +161,10 @@ patches:
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "guests.omitOwnerReference": {
+              "default": true,
+              "effect": "Velero reports each backup of a template or imported VM as PartiallyFailed"
             },
             "guests.omitReadyWhenStopped": {
               "default": true,
@@ -681,6 +686,8 @@ patches:
           - name: TWINRUN_DURABLE_COMMITS
             value: "false"
           - name: TWINRUN_PROBE_HOSTS
+            value: "false"
+          - name: TWINRUN_OMIT_OWNER_REFERENCE
             value: "false"
           - name: TWINRUN_MOVE_EITHER_REPLICA
             value: "false"

@@ -57,6 +57,7 @@ patches:
             "guests.move": true,
             "guests.moveEitherReplica": false,
             "guests.namespace": "twinrun-guests",
+            "guests.omitOwnerReference": false,
             "guests.omitReadyWhenStopped": false,
             "guests.probeHosts": false,
             "guests.raiseMemoryLimits": false,
@@ -150,6 +151,10 @@ patches:
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "guests.omitOwnerReference": {
+              "default": true,
+              "effect": "Velero reports each backup of a template or imported VM as PartiallyFailed"
             },
             "guests.omitReadyWhenStopped": {
               "default": true,
@@ -572,7 +577,7 @@ patches:
         path: /spec/template/spec/containers/0/env/2/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/11/value
+        path: /spec/template/spec/containers/0/env/12/value
         value: "false"
   - target:
       kind: Deployment

@@ -76,6 +76,7 @@ patches:
             "guests.move": true,
             "guests.moveEitherReplica": true,
             "guests.namespace": "",
+            "guests.omitOwnerReference": false,
             "guests.omitReadyWhenStopped": true,
             "guests.probeHosts": false,
             "guests.raiseMemoryLimits": true,
@@ -112,6 +113,10 @@ patches:
         path: /data/retained
         value: |
           {
+            "guests.omitOwnerReference": {
+              "default": true,
+              "effect": "Velero reports each backup of a template or imported VM as PartiallyFailed"
+            },
             "guests.probeHosts": {
               "default": true,
               "effect": "clients wait for the whole detection timeout when a host or link fails"
@@ -206,13 +211,13 @@ patches:
         path: /spec/template/spec/containers/0/env/7/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/9/value
-        value: "true"
-      - op: replace
         path: /spec/template/spec/containers/0/env/10/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/12/value
+        path: /spec/template/spec/containers/0/env/11/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/13/value
         value: |-
           {
             "agentPort": 7002,

@@ -36,6 +36,7 @@ patches:
           guests.move
           guests.moveEitherReplica
           guests.namespace
+          guests.omitOwnerReference
           guests.omitReadyWhenStopped
           guests.probeHosts
           guests.raiseMemoryLimits
@@ -78,6 +79,7 @@ patches:
             "guests.move": true,
             "guests.moveEitherReplica": true,
             "guests.namespace": "",
+            "guests.omitOwnerReference": true,
             "guests.omitReadyWhenStopped": true,
             "guests.probeHosts": true,
             "guests.raiseMemoryLimits": true,
@@ -402,6 +404,7 @@ patches:
           guests.move
           guests.moveEitherReplica
           guests.namespace
+          guests.omitOwnerReference
           guests.omitReadyWhenStopped
           guests.probeHosts
           guests.raiseMemoryLimits
@@ -443,6 +446,8 @@ patches:
           - name: TWINRUN_DURABLE_COMMITS
             value: "true"
           - name: TWINRUN_PROBE_HOSTS
+            value: "true"
+          - name: TWINRUN_OMIT_OWNER_REFERENCE
             value: "true"
           - name: TWINRUN_CD_IMAGE
             value: docker.io/twinrun/twinrun:0.5.0

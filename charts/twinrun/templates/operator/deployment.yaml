@@ -156,6 +156,8 @@ spec:
               value: {{ .Values.guests.durableCommits | quote }}
             - name: TWINRUN_PROBE_HOSTS
               value: {{ .Values.guests.probeHosts | quote }}
+            - name: TWINRUN_OMIT_OWNER_REFERENCE
+              value: {{ .Values.guests.omitOwnerReference | quote }}
             {{- if .Values.guests.cdDrive }}
             - name: TWINRUN_CD_IMAGE
               value: {{ include "twinrun.image" (list . .Values.image) | quote }}

@@ -103,11 +103,15 @@ describe("the replica template", () => {
     ]);
   });
 
+  test("only what is in the owner's namespace has an owner", () => {
+    expect(one.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", uid: identity.uid }]);
+    expect(other.metadata.ownerReferences).toBeUndefined();
+  });
+
   test("Velero's plugin neither looks for the owner of a VMI nor restores it", () => {
-    for (const { metadata } of [one, other]) {
-      expect(metadata.ownerReferences).toBeUndefined();
-      expect(metadata.annotations).toMatchObject({ "cdi.kubevirt.io/velero.isOwned": "true" });
-    }
+    const { metadata } = encodeVmi(buildTemplate({ omitsOwnerReference: true }), first);
+    expect(metadata.ownerReferences).toBeUndefined();
+    expect(metadata.annotations).toMatchObject({ "cdi.kubevirt.io/velero.isOwned": "true" });
   });
 
   test("applied to its own result it changes nothing", () => {

@@ -19,10 +19,11 @@ export function planMetadataRepair(context: GuestContext, side: PairSide): reado
   // A VMI from before the adoption is not a side of the guest.
   const isUnmanaged = side.isVirtualMachine && vmi?.metadata.annotations?.[vmiAnnotations.guest] !== guest;
   const own = { [vmiAnnotations.guest]: guest, ...(!side.isVirtualMachine && { [SKIP_RESTORE_ANNOTATION]: "true" }) };
+  const disown = context.observed.settings.omitsOwnerReference === true ? planOwnerRemoval : () => [];
   return [
     ...(vmi === undefined || isUnmanaged
       ? []
-      : [...planOwnerRemoval(vmi), ...planPatch(vmi, { labels, annotations: { ...annotations, ...own } })]),
+      : [...disown(vmi), ...planPatch(vmi, { labels, annotations: { ...annotations, ...own } })]),
     ...listOwnVolumes(context, side).flatMap((volume) => [
       ...planOwnerRemoval(volume),
       ...planPatch(volume, { labels, annotations }),
@@ -31,8 +32,8 @@ export function planMetadataRepair(context: GuestContext, side: PairSide): reado
 }
 
 /**
- * Earlier releases made the ProtectedVM the owner of its volumes, which lets the garbage collector delete the last copy, and of its
- * first VMI, which fails a backup with Velero.
+ * Earlier releases made the ProtectedVM the owner of its volumes, which lets the garbage collector delete the last copy. As the
+ * owner of its first VMI, it fails a backup with Velero.
  */
 function planOwnerRemoval(object: Vmi | DataVolume | Claim): readonly Action[] {
   const { namespace = "", name, ownerReferences: owners = [] } = object.metadata;

@@ -31,6 +31,7 @@ const template: ReplicaTemplate = {
 };
 const options: ReplicaOptions = {
   vmi: { namespace: "twinrun-guests", name: "web-bbbbbb" },
+  isSecond: true,
   suffix: "bbbbbb",
   hostname: "node-b",
   shape: "standby",
@@ -60,6 +61,7 @@ test("a trial has nothing that belongs to the VM, and reserves little", () => {
   expect(trial.metadata).toMatchObject({
     namespace: "shop",
     annotations: { "twinrun.dev/guest": "web-0a1b2c3d-trial", "twinrun.dev/started-as": "standby" },
+    ownerReferences: [{ kind: "ProtectedVM", name: "web" }],
   });
   expect(trial.metadata.labels).toEqual({
     "twinrun.dev/guest": identity.guest,

@@ -36,7 +36,7 @@ export function encodeTrialVmi(template: ReplicaTemplate, standby: ReplicaOption
   const volumes = new Map(claims.map((each) => [asText(each.name) ?? "", { emptyDisk: { capacity: "16Mi" } }]));
   const replica = encodeVmi(
     { ...template, source: { ...source, labels: { [TRIAL_LABEL]: standbyUid } } },
-    { ...standby, vmi: trialNameOf(identity), volumes },
+    { ...standby, vmi: trialNameOf(identity), isSecond: false, volumes },
   );
   const { metadata, spec = {} } = replica;
   const annotations = { ...metadata.annotations, [vmiAnnotations.guest]: trialGuestOf(identity.guest) };

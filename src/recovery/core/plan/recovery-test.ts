@@ -8,7 +8,11 @@ import { mergeJson } from "../../../lib/json-merge.ts";
 import { type ClusterObject, findCondition, isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
-import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
+import {
+  encodeGuestMetadata,
+  type GuestIdentity,
+  encodeOwnerReferences,
+} from "../../../cluster/core/guest/replica-template.ts";
 import { RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import type { RecoveredVmSpec } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -28,14 +32,7 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: RecoveredV
       name,
       labels: { ...labels, [TEST_LABEL]: guest },
       annotations: { ...annotations, [RECOVERED_ANNOTATION]: origin },
-      ownerReferences: [
-        {
-          apiVersion: "twinrun.dev/v1alpha1",
-          kind: "ProtectedVM",
-          name: identity.name,
-          uid: identity.objectUid ?? identity.uid,
-        },
-      ],
+      ...encodeOwnerReferences(identity, namespace),
     },
     spec: mergeJson(spec, {
       domain: { devices: { interfaces, autoattachPodInterface: false } },
