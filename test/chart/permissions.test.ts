@@ -1203,8 +1203,12 @@ async function waitForPolicies(): Promise<void> {
     const patch = (caller: Caller, metadata: Json): Promise<ApiResponse> =>
       send(caller, "PATCH", `${own}/web`, { body: { metadata }, type: jsonMergePatch });
     expectRefused(await create(tenant, { labels, annotations }), byPolicy("owner-overrides"));
-    // Without the label the annotation has no effect, as in a copied manifest.
-    expectSuccess(await create(tenant, { annotations }));
+    // An administrator's backup and restore would add the label.
+    expectRefused(await create(tenant, { annotations }), byPolicy("owner-overrides"));
+    expectSuccess(await create(tenant, {}));
+    expectRefused(await patch(tenant, { annotations }), byPolicy("owner-overrides"));
+    expectSuccess(await patch(operator, { annotations }));
+    expectSuccess(await patch(tenant, { annotations: { note: "mine" } }));
     expectRefused(await patch(tenant, { labels: { "twinrun.dev/restored": "true" } }), byPolicy("owner-overrides"));
     await requestAsAdmin("DELETE", `${own}/web`);
     expectSuccess(await create(administrator, { labels, annotations }));
@@ -1212,6 +1216,7 @@ async function waitForPolicies(): Promise<void> {
     const changed = { annotations: { "twinrun.dev/replicas": "[]" } };
     expectRefused(await patch(tenant, changed), byPolicy("owner-overrides"));
     expectSuccess(await patch(operator, changed));
+    expectSuccess(await patch(tenant, { annotations: { "twinrun.dev/replicas": null } }));
     await requestAsAdmin("DELETE", `${own}/web`);
   });
 

@@ -30,12 +30,13 @@ spec:
       expression: variables.before[?'twinrun.dev/last-override'].orValue('')
     - name: asked
       expression: variables.after[?'twinrun.dev/force-owner'].orValue('')
-    # The annotation before and after, as far as the operator trusts it.
     - name: replicas
+      expression: variables.after[?'twinrun.dev/replicas'].orValue('')
+    # Before and after: whether a label makes the operator trust that annotation.
+    - name: restored
       expression: >-
         [oldObject, object].map(each, each != null
-        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, each.metadata.?labels[?key].hasValue())
-        ? each.metadata.?annotations[?'twinrun.dev/replicas'].orValue('') : '')
+        && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, each.metadata.?labels[?key].hasValue()))
     # JSON-escaped.
     - name: name
       expression: request.userInfo.username.replace('\\', '\\\\').replace('"', '\\"')
@@ -52,12 +53,15 @@ spec:
         oldObject == null || variables.after[?'twinrun.dev/last-override'].orValue('') in ['', variables.last]
       message: "annotation twinrun.dev/last-override is reserved for Twinrun: do not change it"
       reason: Forbidden
+    # Also without the label, because an administrator's backup and restore would add that.
     - expression: >-
-        variables.replicas[1] in ['', variables.replicas[0]]
+        variables.replicas == ''
+        || (variables.replicas == variables.before[?'twinrun.dev/replicas'].orValue('')
+        && (variables.restored[0] || !variables.restored[1]))
         || authorizer.group('twinrun.dev').resource('guestpairs').namespace('{{ .Namespace }}').check('create').allowed()
       message: >-
-        only a user who may create GuestPairs can set annotation twinrun.dev/replicas on a restored ProtectedVM:
-        have an administrator restore it, or remove the annotation
+        only a user who may create GuestPairs can set annotation twinrun.dev/replicas, or label a ProtectedVM that has it
+        as restored: remove the annotation, or have an administrator restore the VM
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

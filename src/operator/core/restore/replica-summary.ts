@@ -2,12 +2,13 @@
  * The replica summary: what a restore needs of the GuestPair, as JSON in an annotation of the ProtectedVM. A backup of the VM's
  * namespace has it, and lacks the GuestPair, which is then rebuilt from it.
  *
- * Tenants can write annotations. So a summary counts only together with a label that marks a restored object, and the chart's
- * policies/owner-overrides.yaml reserves that combination for users who may create GuestPairs.
+ * A summary counts only together with a label that marks a restored object. The chart's policies/owner-overrides.yaml reserves both
+ * for users who may create GuestPairs. Any other summary is replaced or removed, because a later restore would add that label.
  */
 import { planFailover } from "../../../api/fault-tolerance.ts";
 import { guestNameOf } from "../../../api/guest-names.ts";
 import { type ReplicaSummary, replicaSummary } from "../../../api/summary-schema.ts";
+import { hasJustLostPair, isPairLost } from "../../../cluster/core/guest/lost-pair.ts";
 import { findOwnerSide } from "../../../cluster/core/guest/power-view.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { DesiredPair, Observed } from "../../../cluster/core/guest/plan-types.ts";
@@ -27,14 +28,22 @@ const TRUST_LABELS = ["velero.io/restore-name", "twinrun.dev/restored"];
 /** Precedes the other actions, whose refusal must not leave a former owner in the summary. */
 export function planSummary({ observed, view }: VmFacts<"observed" | "view">): Outcome | undefined {
   const { protectedVm } = observed;
-  if (view === undefined || isTerminating(protectedVm) || awaitsResume(view.pair, protectedVm.metadata)) {
-    return undefined;
-  }
-  // During a live protection, it is not known which replica has the VM.
-  const value = view.pair.spec.liveProtection === undefined ? encodeSummary(view) : undefined;
-  return value === undefined || value === protectedVm.metadata.annotations?.[SUMMARY_ANNOTATION]
+  const value = decideSummary(observed, view);
+  return isTerminating(protectedVm) || value === protectedVm.metadata.annotations?.[SUMMARY_ANNOTATION]
     ? undefined
-    : { actions: [{ tag: "annotateVm", annotations: { [SUMMARY_ANNOTATION]: value } }] };
+    : { actions: [{ tag: "annotateVm", annotations: { [SUMMARY_ANNOTATION]: value ?? null } }] };
+}
+
+function decideSummary(observed: Observed, view: PairView | undefined): string | undefined {
+  const { protectedVm, guest } = observed;
+  if (view !== undefined && !awaitsResume(view.pair, protectedVm.metadata)) {
+    // During a live protection, it is not known which replica has the VM.
+    return view.pair.spec.liveProtection === undefined ? encodeSummary(view) : undefined;
+  }
+  // The summary of a lost GuestPair is the operator's own, and the last record of the replicas.
+  const isTrusted =
+    readSummary(observed) !== undefined || isPairLost(observed, guest) || hasJustLostPair(observed, guest);
+  return isTrusted ? protectedVm.metadata.annotations?.[SUMMARY_ANNOTATION] : undefined;
 }
 
 function encodeSummary(view: PairView): string | undefined {
