@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "@jest/globals";
 import type { ProtectedVm } from "../../src/api/protected-vm.ts";
+import type { RetiredVolume } from "../../src/api/retired-volumes.ts";
 import { mergeJson } from "../../src/lib/json-merge.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
 import { defaultDiskBytes } from "../lab/guests.ts";
@@ -12,7 +13,8 @@ import { devicePathOf } from "../lab/kubernetes/kubevirt/vmi.ts";
 import type { Backup } from "./backup-product.ts";
 import { buildMachine, buildProtectedGuest, buildProtection, type ManifestOptions } from "./guest-manifests.ts";
 import { kubectl, twinrun } from "./kubectl.ts";
-import { isReady, type Platform, tenantNamespace } from "./platform.ts";
+import { isReady, type Platform, systemNamespace, tenantNamespace } from "./platform.ts";
+import { components } from "./rollout.ts";
 import { diskOf, qemuOf, rootOf } from "./side-files.ts";
 import { ClusterWitness, faultMsMax, log } from "./witness.ts";
 
@@ -27,6 +29,14 @@ const vms = [template, adopted, imported];
 
 const hasReason = ({ status }: ProtectedVm, reason: string): boolean =>
   status?.conditions?.some((each) => each.reason === reason) === true;
+
+const otherNode = (node: string): string => nodes.find((each) => each !== node) ?? "";
+
+/** The VMs that fail over: before the backup while no operator runs, and after it. */
+type Failovers = { readonly missedFailover?: string; readonly laterFailover?: string };
+
+/** `failed` is what the backup has failed to save. */
+type RestoreResult = { readonly failed: readonly string[]; readonly retired: readonly RetiredVolume[] };
 
 export class BackupSteps {
   readonly #platform: Platform;
@@ -59,17 +69,25 @@ export class BackupSteps {
     await this.#platform.waitForProtectedVm(name, hasSettled, TIMEOUT_MS);
   }
 
-  /** Backs up under writing clients, deletes the namespace and restores it. Returns what the backup has failed to save. */
-  async loseAndRestore(): Promise<readonly string[]> {
+  /** Backs up under writing clients, deletes the namespace and restores it. */
+  async loseAndRestore({ missedFailover, laterFailover }: Failovers = {}): Promise<RestoreResult> {
     const firstConnection = this.#firstConnection;
     const before = await this.#waitFor(({ status }) => status?.primary !== undefined);
-    const primaries = before.map(({ status }) => status?.primary?.node ?? "");
+    const recorded = before.map(({ status }) => status?.primary?.node ?? "");
+    const primaries = recorded.map((node, index) => (vms[index]?.name === missedFailover ? otherNode(node) : node));
+    const missed = before.find(({ metadata }) => metadata.name === missedFailover)?.status;
+    if (missed !== undefined) {
+      await this.#scaleOperator(0);
+      process.kill(qemuOf(missed.guest ?? "", missed.primary?.node ?? ""), "SIGKILL");
+    }
     const clients = await Promise.all(vms.map((vm) => ClusterWitness.watch(this.#platform, vm, { firstConnection })));
     const confirmed = clients.map(({ confirmedCounts }) => confirmedCounts);
     this.#firstConnection += confirmed[0]?.length ?? 0;
     const backup = await this.#backUp(this.#platform);
+    await this.#scaleOperator(components.operator.all);
     // The VMs get ahead of their backup.
     await Promise.all(clients.map((client) => client.waitForReplies().then(() => client.expectNothingLost())));
+    await (laterFailover === undefined ? undefined : this.failOver(laterFailover, "Automatic"));
 
     log("deleting the namespace");
     await kubectl(this.#platform, "label", "namespace", tenantNamespace, "twinrun.dev/allow-delete=true");
@@ -78,11 +96,13 @@ export class BackupSteps {
 
     log("restoring");
     await backup.restore();
-    await this.#confirm(primaries);
-    for (const [index, { status }] of (await this.#waitFor(isReady)).entries()) {
+    await this.#waitFor((vm) => hasReason(vm, "RestoreUnconfirmed"));
+    expect(await kubectl(this.#platform, "get", "vmi", "-n", tenantNamespace, "--output=name")).toBe("");
+    await Promise.all(vms.map(({ name }, index) => this.#confirm(name, recorded[index] ?? "", primaries[index] ?? "")));
+    const restored = await this.#waitFor(isReady);
+    for (const [index, { status }] of restored.entries()) {
       const primary = primaries[index] ?? "";
       expect(status).toMatchObject({ guest: before[index]?.status?.guest, primary: { node: primary } });
-      expect(status?.retiredVolumes).toBeUndefined();
       const guest = status?.guest ?? "";
       const disks = nodes.map((node) =>
         vms[index] === template ? rootOf(guest, node) + devicePathOf("disk") : diskOf(guest, node),
@@ -97,7 +117,12 @@ export class BackupSteps {
       execFileSync("cmp", [`--bytes=${defaultDiskBytes.busybox}`, ...disks]);
       log(`${guest} is protected on ${primary}, with ${confirmed[index]?.join(" + ") ?? ""} confirmed writes`);
     }
-    return backup.failed;
+    return { failed: backup.failed, retired: restored.flatMap(({ status }) => status?.retiredVolumes ?? []) };
+  }
+
+  async release(name: string, claim: string): Promise<void> {
+    await twinrun(this.#platform, "retired", "release", name, claim, "--yes", "-n", tenantNamespace);
+    await this.#platform.waitForProtectedVm(name, ({ status }) => status?.retiredVolumes === undefined, TIMEOUT_MS);
   }
 
   async expectServing(): Promise<void> {
@@ -107,15 +132,33 @@ export class BackupSteps {
     }
   }
 
-  async #confirm(primaries: readonly string[]): Promise<void> {
-    const stalled = await this.#waitFor((vm) => hasReason(vm, "RestoreUnconfirmed"));
-    expect(await kubectl(this.#platform, "get", "vmi", "-n", tenantNamespace, "--output=name")).toBe("");
-    for (const [index, { metadata, status }] of stalled.entries()) {
-      const node = primaries[index] ?? "";
+  /** Follows the operator's advice: first for the node that the backup names, and then for the `current` one. */
+  async #confirm(name: string, recorded: string, current: string): Promise<void> {
+    const select = async (reason: string, node: string): Promise<void> => {
+      const { status } = await this.#platform.waitForProtectedVm(name, (vm) => hasReason(vm, reason), TIMEOUT_MS);
       expect(JSON.stringify(status?.conditions)).toContain(`--force-owner ${node}`);
+      expect(() => qemuOf(status?.guest ?? "", recorded)).toThrow();
       const flags = ["--force-owner", node, "--reason", "restore", "--i-know-the-other-side-is-down", "--yes"];
-      await twinrun(this.#platform, "failover", metadata.name, "-n", tenantNamespace, ...flags);
-      await this.#setReprotect(metadata.name, "Automatic");
+      await twinrun(this.#platform, "failover", name, "-n", tenantNamespace, ...flags);
+      log(`${name}: selected ${node} after ${reason}`);
+    };
+    await select("RestoreUnconfirmed", recorded);
+    await (current === recorded ? undefined : select("GenerationConflict", current));
+    await this.#setReprotect(name, "Automatic");
+  }
+
+  async #scaleOperator(count: number): Promise<void> {
+    const inSystem = (...args: readonly string[]): Promise<string> =>
+      kubectl(this.#platform, "-n", systemNamespace, ...args);
+    await inSystem("scale", "deployment/twinrun-operator", `--replicas=${count}`);
+    if (count === 0) {
+      await inSystem(
+        "wait",
+        "--for=delete",
+        "pods",
+        "--selector=app.kubernetes.io/component=operator",
+        "--timeout=120s",
+      );
     }
   }
 

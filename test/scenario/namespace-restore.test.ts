@@ -3,7 +3,7 @@ import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type Json, mergeJson, readObjects, readPath } from "../../src/lib/json-merge.ts";
+import { type Json, mergeJson, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planProtectedVm } from "../../src/operator/core/protected-vm.ts";
 import { asRestoredFrom } from "../fixtures/cluster/restored-object.ts";
 import { LOCAL_ANNOTATION, nameOf } from "./cluster.ts";
@@ -17,6 +17,7 @@ const VMS = {
   "template with a TPM and a CD": "apply web nodes=node-a,node-b tpm cd",
   "adopted with a TPM": "vm web stopped lan tpm; apply web ref=web nodes=node-a,node-b",
 };
+const BLOCK_VM = `${VMS.template} block`;
 const FAIL_OVER = "kill node-a; wait 15";
 const RUN_ALONE_ON_B = "power node-a off; wait 3";
 const RESTORE_LABEL = "velero.io/restore-name";
@@ -227,14 +228,6 @@ describe("a restore", () => {
     await expectStalled(scenario, "RestoreIncomplete", "add the missing node");
   });
 
-  test("retains a replica that is newer than the ProtectedVM says, as after a failover without an operator", async () => {
-    const original = await start(`${VMS.template}; wait 12; operator off; ${RUN_ALONE_ON_B}`);
-    const scenario = await start();
-    restore(scenario, backUp(original));
-    await run(scenario, "wait 3; force web node-a certain; wait 24");
-    expect(readObjects(find(scenario), "status", "retiredVolumes")).toMatchObject([{ node: "node-b" }]);
-  });
-
   test("retains the retired volumes of the backup", async () => {
     const original = await start(
       `${VMS.template}; wait 12; ${RUN_ALONE_ON_B}; power node-b off; power node-a on; wait 3`,
@@ -259,11 +252,130 @@ describe("a restore", () => {
   });
 });
 
-test("the VMIs of an earlier release lose the owner that fails a backup, and are marked as not to be restored", async () => {
-  const scenario = await start(`${VMS.template}; wait 12`);
-  const [vmi, skip] = [find(scenario, "VirtualMachineInstance"), "cdi.kubevirt.io/velero.isOwned"];
-  const metadata = { ownerReferences: [{ kind: "ProtectedVM", name: "web" }], annotations: { [skip]: null } };
-  scenario.cluster.patch(vmi.kind, nameOf(vmi), { metadata });
-  await run(scenario, "wait 1");
-  expect(find(scenario, vmi.kind).metadata).toMatchObject({ ownerReferences: [], annotations: { [skip]: "true" } });
+const readRetired = (scenario: OperatorScenario): readonly Json[] =>
+  readObjects(find(scenario), "status", "retiredVolumes");
+
+function expectProtectedWith(scenario: OperatorScenario, node: string, write: Write | undefined): void {
+  expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  expect(readPath(find(scenario), "status", "primary", "node")).toBe(node);
+  const [volume] = scenario.cluster.volumes.listOf(findInstance(scenario, node));
+  expect(continues(volume?.content.write, present(write, "a write"))).toBe(true);
+}
+
+const readWrite = (scenario: OperatorScenario, node: string): Write | undefined =>
+  scenario.cluster.volumes.listOf(findInstance(scenario, node))[0]?.content.write;
+
+describe("a backup whose ProtectedVM has missed a failover to node-b, because no operator ran,", () => {
+  type Restored = { readonly scenario: OperatorScenario; readonly newest: Write | undefined };
+
+  /** Restores it, and confirms node-a as the operator advises. The original nodes have records from after the backup. */
+  async function restoreStale(nodes: "new" | "original", create = VMS.template): Promise<Restored> {
+    const original = await start(`${create}; wait 12; operator off; kill node-a; wait 5`);
+    const [backup, newest] = [backUp(original), readWrite(original, "node-b")];
+    await run(original, "operator on; wait 15; delete web; wait 30");
+    const scenario = nodes === "new" ? await start() : original;
+    restore(scenario, backup);
+    await expectStalled(scenario, "RestoreUnconfirmed", "--force-owner node-a");
+    await run(scenario, "force web node-a certain; wait 24");
+    return { scenario, newest };
+  }
+
+  test.each([
+    ["new", "template"],
+    ["original", "template"],
+    ["new", "adopted"],
+    ["new", "imported"],
+  ] as const)("does not boot the stale replica on the %s nodes (%s)", async (nodes, kind) => {
+    const { scenario, newest } = await restoreStale(nodes, VMS[kind]);
+    await expectStalled(scenario, "GenerationConflict", "--force-owner node-b");
+    expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+    await run(scenario, "force web node-b certain; wait 30");
+    expectProtectedWith(scenario, "node-b", newest);
+  });
+
+  test("boots it after a second confirmation, and retains the newer one", async () => {
+    const { scenario } = await restoreStale("original");
+    await run(scenario, "force web node-a certain; wait 30");
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+    expect(readRetired(scenario)).toMatchObject([{ node: "node-b", reason: "Diverged" }]);
+  });
+
+  test("retains the newer Block volume, which its node calls Empty, and can boot from it", async () => {
+    const { scenario, newest } = await restoreStale("original", BLOCK_VM);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+    const [retired] = readRetired(scenario);
+    expect([retired?.["node"], retired?.["content"]]).toEqual(["node-b", undefined]);
+    await run(scenario, `force web node-b certain ${readText(retired, "claim") ?? ""}; wait 40`);
+    expectProtectedWith(scenario, "node-b", newest);
+  });
+});
+
+describe("a restore to the original nodes", () => {
+  test.each([
+    ["a file system", VMS.template, "wait 5", []],
+    ["a file system, after a later failover", VMS.template, FAIL_OVER, []],
+    ["a Block", BLOCK_VM, "wait 5", []],
+    // Nothing shows whether the failover preceded the backup.
+    ["a Block, after a later failover", BLOCK_VM, FAIL_OVER, [{ node: "node-b", reason: "Diverged" }]],
+  ])("is protected without help on %s volume", async (_, create, later, retired) => {
+    const scenario = await start(`${create}; wait 12`);
+    const [backup, newest] = [backUp(scenario), readWrite(scenario, "node-a")];
+    await run(scenario, `${later}; delete web; wait 30`);
+    restore(scenario, backup);
+    await run(scenario, "wait 3; force web node-a certain; wait 30");
+    expectProtectedWith(scenario, "node-a", newest);
+    expect(readRetired(scenario)).toMatchObject(retired);
+  });
+});
+
+test("a restored VM waits for the check of the other replica, until it is confirmed again", async () => {
+  const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+  restore(scenario, backUp(original));
+  await run(scenario, "wait 3; power node-b off; force web node-a certain; wait 24");
+  expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+  expect(JSON.stringify(readPath(find(scenario), "status", "conditions"))).toContain("--force-owner node-a");
+  await run(scenario, "force web node-a certain; wait 10");
+  expect(scenario.cluster.volumes.listRunning()).toHaveLength(1);
+});
+
+test("the other replica is also checked with reprotect Manual", async () => {
+  const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+  restore(scenario, changeObjects(backUp(original), "ProtectedVM", { spec: { failover: { reprotect: "Manual" } } }));
+  await run(scenario, "wait 3; force web node-a certain; wait 24");
+  expectProtectedWith(scenario, "node-a", readWrite(original, "node-a"));
+});
+
+test("a summary that a tenant has put on a VM without replicas does not reach a backup", async () => {
+  const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+  restore(
+    scenario,
+    changeObjects(backUp(original), "ProtectedVM", { metadata: { labels: { [RESTORE_LABEL]: null } } }),
+  );
+  await run(scenario, "wait 3");
+  const later = await start();
+  restore(later, backUp(scenario));
+  await expectStalled(later, "RestoreIncomplete", "earlier VM");
+  expect(later.cluster.listPairs()).toEqual([]);
+});
+
+test.each([
+  ["retain their owner", false, [{ kind: "ProtectedVM", name: "web" }]],
+  ["lose the owner that fails a backup, if that is enabled", true, []],
+])("the VMIs of an earlier release %s, and keep running", async (_, omitsOwnerReference, ownerReferences) => {
+  const scenario = await start();
+  await run(scenario, `${VMS.template}; wait 12`);
+  const listInstances = (): readonly ClusterObject[] => scenario.cluster.listKind("VirtualMachineInstance");
+  const [before, changes] = [listInstances().map(({ metadata }) => metadata.uid), listChanges(scenario)];
+  const skip = "cdi.kubevirt.io/velero.isOwned";
+  for (const object of [...listInstances(), find(scenario)]) {
+    const annotations = { [skip]: null, "twinrun.dev/replicas": null };
+    scenario.cluster.patch(object.kind, nameOf(object), { metadata: { annotations } });
+  }
+  scenario.cluster.settings = { omitsOwnerReference };
+  await run(scenario, "wait 30");
+  expect(listInstances().map(({ metadata }) => metadata)).toMatchObject(
+    before.map((uid) => ({ uid, annotations: { [skip]: "true" } })),
+  );
+  expect(listInstances().flatMap(({ metadata }) => metadata.ownerReferences ?? [])).toMatchObject(ownerReferences);
+  expect(listChanges(scenario)).toEqual(changes);
 });

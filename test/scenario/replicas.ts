@@ -73,6 +73,8 @@ export class SimulatedReplica {
   #hasForeign = false;
   /** Whether the node had used later volumes for the VM when these were attached. */
   #isSucceeded = false;
+  /** Whether the volumes lack writes that the node has recorded, as after a restore from a backup. */
+  #isBehindNode = false;
   #isChecked = false;
   #usedGeneration: Generation | undefined;
   #idsCount = 0;
@@ -101,7 +103,11 @@ export class SimulatedReplica {
   }
 
   get #state(): ContentState {
-    return this.#lost.length > 0 || (this.#isSucceeded && !this.#isSelected) ? "Empty" : this.#stored.state;
+    return this.#lost.length > 0 || this.#isOutdated ? "Empty" : this.#stored.state;
+  }
+
+  get #isOutdated(): boolean {
+    return (this.#isSucceeded || this.#isBehindNode) && !this.#isSelected;
   }
 
   get #isSelected(): boolean {
@@ -136,9 +142,12 @@ export class SimulatedReplica {
       record?.stored.replica === replica && stored.ids.get(disk) === record.id;
     const carrier =
       volumes.find((volume) => belongsTo(volume, this.#stored)) ??
-      volumes.find((volume) => volume.record !== undefined && belongsTo(volume, volume.record.stored));
+      volumes.find((volume) => volume.isBlock !== true && volume.record && belongsTo(volume, volume.record.stored));
+    const isKnown = carrier !== undefined && belongsTo(carrier, this.#stored);
+    this.#isBehindNode = isKnown && (carrier.record?.stored.time ?? "") < (this.#stored.time ?? "");
+    const carried = carrier?.isBlock === true ? this.#stored : carrier?.record?.stored;
     const emptied = { ...this.#stored, state: "Empty", time: undefined, generation: undefined } as const;
-    this.#stored = carrier?.record?.stored ?? (this.#stored.ids.size > 0 ? emptied : this.#stored);
+    this.#stored = carried ?? (this.#stored.ids.size > 0 ? emptied : this.#stored);
     const lost = volumes.filter((volume) => this.#stored.ids.has(volume.disk) && !belongsTo(volume, this.#stored));
     this.volumes = volumes;
     this.#isSucceeded = this.#environment.listGenerations().some((other) => isSucceededBy(this.#usedGeneration, other));
@@ -224,6 +233,7 @@ export class SimulatedReplica {
     stored.state = state;
     this.hasNodeRecord = true;
     [this.#lost, this.#hasForeign, this.#isSucceeded, this.#isChecked] = [[], false, false, true];
+    this.#isBehindNode = false;
     this.#usedGeneration = this.generation;
   }
 
@@ -269,7 +279,7 @@ export class SimulatedReplica {
       return {
         name: disk === FIRMWARE_DISK ? "firmware.tpm" : disk,
         id,
-        state: id === undefined ? "Empty" : stored,
+        state: id === undefined || this.#isOutdated ? "Empty" : stored,
       } as const;
     });
     const state = this.#state;

@@ -24,7 +24,7 @@
  *   bind NAME NODE                               its volume is bound there now, whoever did it
  *   apply NAME nodes=A,B | select=label=value | sites=NAME | ref=VM | reprotect=Manual | mode=HighAvailability | secret | tpm |
  *     claim (its disk was there before, as that of an imported guest) | cd (it has one, from a web server) |
- *     cd-claim (it has one, on a claim that was there before) |
+ *     cd-claim (it has one, on a claim that was there before) | block (its disk is a Block volume) |
  *     recover=GUEST [use=Takeover] [source=Running] [at=POINT] |
  *     policy=NAME | group=NAME | order=NUMBER | labels=label=value | apart=label=value ...
  *   keep GUEST NUMBER [SITE]                     this site's own vault has so many points of the guest, the last one of now
@@ -140,9 +140,10 @@ function encodePolicyRef(given: ReadonlyMap<string, readonly string[]>): Json {
 type Disk = { readonly dataVolumeTemplates: readonly Json[]; readonly system: Json };
 
 /** A disk that is provisioned for the guest. */
-function encodeDisk(guest: string): Disk {
+function encodeDisk(guest: string, isBlock = false): Disk {
   const name = `${guest}-system`;
-  const spec = { source: { blank: {} }, storage: { resources: { requests: { storage: "10Gi" } } } };
+  const storage = { resources: { requests: { storage: "10Gi" } }, ...(isBlock && { volumeMode: "Block" }) };
+  const spec = { source: { blank: {} }, storage };
   return { dataVolumeTemplates: [{ metadata: { name }, spec }], system: { dataVolume: { name } } };
 }
 
@@ -733,7 +734,9 @@ export class OperatorScenario {
     const cloudInit = given.has("secret")
       ? [{ name: "init", cloudInitNoCloud: { secretRef: { name: "web-init" } } }]
       : [];
-    const { dataVolumeTemplates, system } = given.has("claim") ? this.#addDisk(name) : encodeDisk(name);
+    const { dataVolumeTemplates, system } = given.has("claim")
+      ? this.#addDisk(name)
+      : encodeDisk(name, given.has("block"));
     const cd = given.has("cd-claim") ? this.#addCd(name) : encodeCd(name, given.has("cd"));
     const template = {
       spec: {

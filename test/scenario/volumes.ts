@@ -34,6 +34,8 @@ export type Volume = {
   readonly claim: string;
   /** The disk's name in the VM's spec. */
   readonly disk: string;
+  /** The record of a block device is only on its node, so `record` just stands for the samples that this has. */
+  isBlock?: boolean;
   content: Content;
   /** What the engines have stored on the volume itself. */
   record?: VolumeRecord | undefined;
@@ -92,12 +94,14 @@ export class SimulatedVolumes {
     const claims = vmi === undefined ? [] : [...listWritableClaims(vmi), ...this.#listStateClaims(vmi)];
     const { namespace = "" } = vmi?.metadata ?? {};
     return claims.flatMap(({ disk, name }) => {
-      const uid = this.#cluster.get("PersistentVolumeClaim", { namespace, name })?.metadata.uid;
+      const claim = this.#cluster.get("PersistentVolumeClaim", { namespace, name });
+      const uid = claim?.metadata.uid;
       if (uid === undefined) {
         return [];
       }
       const content = this.restored.has(uid) ? { write: { number: 0, parent: undefined, label: "restored" } } : {};
-      const volume = this.#volumes.get(uid) ?? { uid, claim: `${namespace}/${name}`, disk, content };
+      const volume: Volume = this.#volumes.get(uid) ?? { uid, claim: `${namespace}/${name}`, disk, content };
+      volume.isBlock = readText(claim?.spec, "volumeMode") === "Block";
       this.#volumes.set(uid, volume);
       return [volume];
     });

@@ -162,17 +162,24 @@ describeOnCluster(import.meta.filename)("a backup of the namespace", () => {
     "has every write that was confirmed before it: in sync, after a failover, and with a stale standby",
     async () => {
       await Promise.all([steps.failOver("mail", "Automatic"), steps.failOver("db", "Manual")]);
-      expect(await steps.loseAndRestore()).toEqual(["db-disk"]);
+      const { failed, retired } = await steps.loseAndRestore({ laterFailover: "web" });
+      expect(failed).toEqual(["db-disk"]);
+      // A Block volume does not show whether that failover preceded its backup, so both copies stay.
+      expect(retired).toMatchObject([{ replica: expect.stringMatching(/^web-/), node: "node-b", reason: "Diverged" }]);
+      expect(retired[0]?.content).toBeUndefined();
+      await steps.release("web", retired[0]?.claim ?? "");
     },
     faultMsMax,
   );
 
   test(
-    "of restored VMs does so too, without a Block claim and an imported one",
+    "of restored VMs does so too, without a Block claim and an imported one, and after a failover without an operator",
     async () => {
       await Promise.all([steps.failOver("web", "Manual"), steps.failOver("mail", "Automatic")]);
       await steps.failOver("mail", "Manual");
-      expect(await steps.loseAndRestore()).toEqual([expect.stringMatching(/^disk-/), "mail-disk"]);
+      const { failed, retired } = await steps.loseAndRestore({ missedFailover: "db" });
+      expect(failed).toEqual([expect.stringMatching(/^disk-/), "mail-disk"]);
+      expect(retired).toMatchObject([{ replica: expect.stringMatching(/^db-/), node: "node-b", reason: "Diverged" }]);
       await steps.expectServing();
     },
     faultMsMax,

@@ -44,17 +44,18 @@ function isOlderThanOwner({ report }: PairSide, ownerTerm: number): boolean {
 function findUnselectedSide(context: GuestContext, view: PairView): PairSide | undefined {
   const override = findLastOverride(view);
   const side = peerOf(view, findOwnerSide(view));
-  if (override === undefined || view.isInSync || isReleased(view, side, override.term)) {
+  if (override === undefined || view.isInSync || isSideReleased(view, side, override.term)) {
     return undefined;
   }
   const isSuspect = (view.notes.inSyncTerm ?? 0) < override.term && hasRecordedClaim(context, view, side);
-  return isRefusing(side) || (isSuspect && mayHaveOtherData(side, override)) ? side : undefined;
+  return isRefusingPrimary(side) || (isSuspect && mayHaveOtherData(side, override)) ? side : undefined;
 }
 
-const isReleased = ({ notes }: PairView, { node }: PairSide, term: number): boolean =>
+export const isSideReleased = ({ notes }: PairView, { node }: PairSide, term: number): boolean =>
   notes.override?.released?.node === node && notes.override.released.term === term;
 
-const isRefusing = (side: PairSide): boolean => side.report?.isRetired === true && hasExaminedVolumes(side);
+export const isRefusingPrimary = (side: PairSide): boolean =>
+  side.report?.isRetired === true && hasExaminedVolumes(side);
 
 const hasRecordedClaim = (context: GuestContext, { notes }: PairView, side: PairSide): boolean =>
   listWritableClaims(context, side).some(
@@ -66,6 +67,16 @@ function mayHaveOtherData({ report }: PairSide, override: PairReport["override"]
   const { generation, volumes = [] } = report?.content ?? {};
   const isEmpty = volumes.length > 0 && volumes.every(({ state }) => state === "Empty");
   return !isEmpty && (generation === undefined || isRetiredBy(generation, override));
+}
+
+/**
+ * True if the side is reported as Empty, but may have a backup's data. Its node has seen later writes, so it takes the volumes for
+ * outdated ones. They can boot once they are selected.
+ */
+export function mayBeBackedUpCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
+  const { state, generation } = side.report?.content ?? {};
+  const isRestored = view.notes.override?.restored !== undefined && !hasRecordedClaim(context, view, side);
+  return isRestored && state === "Empty" && generation !== undefined;
 }
 
 /** True until an override has selected these volumes. A QEMU on them would let the present primary overwrite them. */

@@ -9,6 +9,7 @@ import { hasExaminedVolumes, type PairSide, type PairView, peerOf, viewFutureSid
 import { isSideDown } from "../guest/power-view.ts";
 import { isConflictOnBothSides } from "../guest/replica-conflict.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
+import { mayBeBackedUpCopy } from "./override-loser.ts";
 import { findMissingClaim, listWritableClaims } from "./owner-volumes.ts";
 
 export type ReplicaChoice = {
@@ -47,7 +48,7 @@ const isUnfilled = ({ notes }: PairView, { node, isOrigin }: PairSide): boolean 
 function readCredibleContent(context: GuestContext, view: PairView, side: PairSide): ReplicaChoice["content"] {
   const reported = side.report?.content;
   const isDoubtful = isUnfilled(view, side) ? reported?.state === "Consistent" : hasOtherClaims(context, view, side);
-  return isDoubtful && !hasExaminedVolumes(side) ? undefined : reported;
+  return (isDoubtful && !hasExaminedVolumes(side)) || mayBeBackedUpCopy(context, view, side) ? undefined : reported;
 }
 
 function viewPresentReplica(context: GuestContext, view: PairView, side: PairSide): ReplicaChoice {

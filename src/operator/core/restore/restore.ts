@@ -274,7 +274,8 @@ function planRestoredNote(
   const note = planOverrideNote(context, view, { otherVolumesOn: selection?.otherVolumesOn });
   const { owner = { node: view.notes.first, term: 1 } } = view.notes;
   const request = selection?.rolePlan.override;
-  return request?.node === owner.node ? { ...note, restored: { at: request.at, term: owner.term } } : note;
+  const basis = { term: owner.term, isRebuilt: isRebuilt(context.observed, view) || note?.restored?.isRebuilt };
+  return request?.node === owner.node ? { ...note, restored: { at: request.at, ...basis } } : note;
 }
 
 /** True if only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are those that the VM wrote to. */

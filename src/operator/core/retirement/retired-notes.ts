@@ -21,6 +21,7 @@ import {
 } from "../../../cluster/core/sides/detached-volumes.ts";
 import { findReleaseBlocker } from "./retired-list.ts";
 import { STATE_VOLUME } from "../../../cluster/core/objects/persistent-state.ts";
+import { mayBeBackedUpCopy } from "../../../cluster/core/sides/override-loser.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
 import {
   findNotedVolume,
@@ -114,8 +115,9 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
     continuedBy !== undefined && (isContinued || isEmptyOrNew(view, volume))
       ? { reason: "Replaced", continuedBy, review }
       : { reason: "Diverged", review };
+  const content = mayBeBackedUpCopy(context, view, side) ? undefined : readContent(side);
   return [
-    ...attached.map((each) => encodeNote(observed, side, each, { ...decide(each), content: readContent(side) })),
+    ...attached.map((each) => encodeNote(observed, side, each, { ...decide(each), content })),
     ...others.filter(isPrepared).map((each) => encodeNote(observed, side, each, decide(each))),
   ];
 }

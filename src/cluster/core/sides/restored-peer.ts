@@ -1,0 +1,61 @@
+/**
+ * The check of the other replica before a restored VM first boots. The backup names an owner, but misses a failover that no operator
+ * has seen. A file system volume has its own generation, which an engine reads once it has a QEMU, so the standby starts first.
+ *
+ * The check belongs to the override that confirms the restore. Any later override boots without it.
+ */
+import { formatForceOwnerCommand } from "../../../api/remedies.ts";
+import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
+import { STATE_VOLUME } from "../objects/persistent-state.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { findLastOverride, isRefusingPrimary, isSideReleased } from "./override-loser.ts";
+import { listWritableClaims, planBlockClaimsNote } from "./owner-volumes.ts";
+import type { SidePlan } from "./side-template.ts";
+
+/** Finds the replica that the boot waits for, because it may be newer than the selected one. */
+export function findUnclearedPeer(context: GuestContext, view: PairView): PairSide | undefined {
+  const { restored, otherVolumesOn } = view.notes.override ?? {};
+  const [override, owner] = [findLastOverride(view), findOwnerSide(view)];
+  const peer = peerOf(view, owner);
+  if (restored?.isRebuilt !== true || restored.at !== override?.at || otherVolumesOn !== owner.node) {
+    return undefined;
+  }
+  // The operator releases a restored replica once its generation shows that the owner continues it.
+  const isCleared = isSideReleased(view, peer, override.term) || isBlank(peer);
+  return !isCleared && hasOwnGeneration(context, view, peer) ? peer : undefined;
+}
+
+function isBlank(side: PairSide): boolean {
+  const content = side.report?.content;
+  return hasExaminedVolumes(side) && content?.state === "Empty" && content.generation === undefined;
+}
+
+/** The generation of a Block volume is on its node, and may be from after the backup. Without all its claims, a side gets no QEMU. */
+function hasOwnGeneration(context: GuestContext, view: PairView, side: PairSide): boolean {
+  const claims = listWritableClaims(context, side);
+  const blocks = planBlockClaimsNote(context, view)?.[side.vmiName.name] ?? {};
+  return (
+    claims.every(({ uid }) => uid !== undefined) &&
+    claims.some(({ volume }) => volume !== STATE_VOLUME && !(volume in blocks))
+  );
+}
+
+export function findRestoredBootBlocker(context: GuestContext, view: PairView): SidePlan | undefined {
+  const peer = findUnclearedPeer(context, view);
+  if (peer === undefined) {
+    return undefined;
+  }
+  const { node } = peerOf(view, peer);
+  const select = (each: string): string => formatForceOwnerCommand(context.identity, each, { mayPeerBeUp: true });
+  // Until an engine refuses its primary, the generation that it reports may be its node's.
+  const generation = isRefusingPrimary(peer) ? peer.report?.content?.generation : undefined;
+  if (generation?.isOwner !== true || generation.term < (view.notes.override?.restored?.term ?? 0)) {
+    const waitsFor = `the restored volumes on ${peer.node} to show that they are not newer; to boot without that, run ${select(node)}`;
+    return { actions: [], waitsFor };
+  }
+  const message =
+    `the restored volumes on ${peer.node} ran the VM after a failover that the backup's ProtectedVM has missed. Boot it there: ` +
+    `${select(peer.node)}. To boot the stale ones on ${node} instead, run the same command with that node`;
+  return { actions: [], problem: { reason: "GenerationConflict", message } };
+}
