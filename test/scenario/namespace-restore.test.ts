@@ -300,6 +300,14 @@ describe("a backup whose ProtectedVM has missed a failover to node-b, because no
     expect(readRetired(scenario)).toMatchObject([{ node: "node-b", reason: "Diverged" }]);
   });
 
+  test("does not lose the newer replica if the protection is ended instead", async () => {
+    const { scenario, newest } = await restoreStale("new", VMS.adopted);
+    await run(scenario, "delete web; wait 60");
+    const writes = scenario.cluster.volumes.list().map(({ content }) => content.write);
+    expect(writes.some((write) => continues(write, present(newest, "a write")))).toBe(true);
+    expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+  });
+
   test("retains the newer Block volume, which its node calls Empty, and can boot from it", async () => {
     const { scenario, newest } = await restoreStale("original", BLOCK_VM);
     expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
@@ -312,12 +320,12 @@ describe("a backup whose ProtectedVM has missed a failover to node-b, because no
 
 describe("a restore to the original nodes", () => {
   test.each([
-    ["a file system", VMS.template, "wait 5", []],
-    ["a file system, after a later failover", VMS.template, FAIL_OVER, []],
-    ["a Block", BLOCK_VM, "wait 5", []],
+    ["a file system volume", VMS.template, "wait 5", []],
+    ["a file system volume, after a later failover", VMS.template, FAIL_OVER, []],
+    ["a Block volume", BLOCK_VM, "wait 5", []],
     // Nothing shows whether the failover preceded the backup.
-    ["a Block, after a later failover", BLOCK_VM, FAIL_OVER, [{ node: "node-b", reason: "Diverged" }]],
-  ])("is protected without help on %s volume", async (_, create, later, retired) => {
+    ["a Block volume, after a later failover", BLOCK_VM, FAIL_OVER, [{ node: "node-b", reason: "Diverged" }]],
+  ])("is protected without help on %s", async (_, create, later, retired) => {
     const scenario = await start(`${create}; wait 12`);
     const [backup, newest] = [backUp(scenario), readWrite(scenario, "node-a")];
     await run(scenario, `${later}; delete web; wait 30`);
@@ -336,6 +344,17 @@ test("a restored VM waits for the check of the other replica, until it is confir
   expect(JSON.stringify(readPath(find(scenario), "status", "conditions"))).toContain("--force-owner node-a");
   await run(scenario, "force web node-a certain; wait 10");
   expect(scenario.cluster.volumes.listRunning()).toHaveLength(1);
+});
+
+test("a VM that was stopped in its backup starts after the restore", async () => {
+  const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+  const newest = readWrite(original, "node-a");
+  await run(original, 'spec web {"runState":"Stopped"}; wait 15');
+  restore(scenario, backUp(original));
+  await run(scenario, "wait 3; force web node-a certain; wait 15");
+  expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+  await run(scenario, 'spec web {"runState":"Running"}; wait 30');
+  expectProtectedWith(scenario, "node-a", newest);
 });
 
 test("the other replica is also checked with reprotect Manual", async () => {

@@ -4,7 +4,9 @@ import { type PairView, viewPair } from "../../src/cluster/core/guest/pair-view.
 import type { Observed } from "../../src/cluster/core/guest/plan-types.ts";
 import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import type { GuestContext } from "../../src/cluster/core/pair/pair-spec.ts";
+import { mayBeBackedUpCopy } from "../../src/cluster/core/sides/override-loser.ts";
 import { findAnyContext } from "../../src/cluster/core/sides/pinned-context.ts";
+import { findRestoredBootBlocker } from "../../src/cluster/core/sides/restored-peer.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, parseJsonObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planSummary, readSummary } from "../../src/operator/core/restore/replica-summary.ts";
@@ -71,6 +73,20 @@ test.each([
   expect(readSummary(withMetadata(metadata)) !== undefined).toBe(counts);
 });
 
+const lostPair = { guest: observed.guest, term: 2 };
+
+test.each<[string, Json, Json, boolean]>([
+  ["of a VM that was never placed", {}, {}, true],
+  ["of a restored VM", { labels }, {}, false],
+  ["that was restored to another namespace", { labels, namespace: "test" }, {}, true],
+  ["of a GuestPair that was just lost", {}, lostPair, false],
+  ["of a lost GuestPair", {}, { guest: observed.guest, stall: { reason: "PairLost", message: "" } }, false],
+])("whether the summary %s is removed", (_, metadata, previous, isRemoved) => {
+  const unplaced = { ...withMetadata(metadata), pair: undefined, previous };
+  const removal = { actions: [{ tag: "annotateVm", annotations: { [SUMMARY_ANNOTATION]: null } }] };
+  expect(planSummary({ observed: unplaced, view: undefined })).toEqual(isRemoved ? removal : undefined);
+});
+
 /** Gives all objects new uids and the restore's labels, and then patches the VirtualMachine and its claim on node-a. */
 function restore(vmPatch: Json, claimPatch: Json): GuestContext {
   const renew = <T extends { readonly metadata: { readonly name: string } }>(object: T, patch: Json): T =>
@@ -118,4 +134,71 @@ test.each<[string, Json, Partial<PairView>, boolean]>([
   const pending = mergeJson({ spec: { volumeName: "" }, status: { phase: "Pending" } }, patch);
   const found = findDatalessClaim(restore({}, pending), { ...view, ...changes }, view.sides[0]);
   expect(found).toBe(isDataless ? "web-disk" : undefined);
+});
+
+const AT = "2026-11-27T12:00:00Z";
+
+/** The restore is confirmed for node-b, which the backup names as the owner of term 2. The patches are for node-a and the note. */
+function confirm(report: Json | null, note: Json | null = {}): PairView {
+  const content = { state: "Consistent", generation: { term: 3, isOwner: true } };
+  const override = { at: AT, term: 4 };
+  const peer = change(change(view.sides[0], { report: { override, isRetired: true, content } }), { report });
+  const confirmed = { otherVolumesOn: "node-b", restored: { at: AT, term: 2, isRebuilt: true } } as const;
+  const notes = change({ ...view.notes, override: confirmed }, { override: note });
+  return { ...view, notes, sides: [peer, change(view.sides[1], { report: { override } })] };
+}
+
+const withGeneration = (generation: Json | null, state = "Consistent"): Json => ({ content: { state, generation } });
+const blank = withGeneration(null, "Empty");
+
+test.each<[string, Json | null, Json | null, "boots" | "waits" | "stalls"]>([
+  ["was the owner of a later term", {}, {}, "stalls"],
+  ["was the owner of the same term", withGeneration({ term: 2 }), {}, "stalls"],
+  ["is newer, but outdated for its node", withGeneration({}, "Empty"), {}, "stalls"],
+  ["is older, but not yet released", withGeneration({ term: 1 }), {}, "waits"],
+  ["was the standby of a later term", withGeneration({ isOwner: false }), {}, "waits"],
+  ["reports only what its node knows", { isRetired: null }, {}, "waits"],
+  ["has data without a generation", withGeneration(null), {}, "waits"],
+  ["reports no content", { content: null }, {}, "waits"],
+  ["has not reported", null, {}, "waits"],
+  ["was blank before it got a QEMU", { ...blank, wantedShape: "standby" }, {}, "waits"],
+  ["is blank", blank, {}, "boots"],
+  ["is released", {}, { released: { node: "node-a", term: 4 } }, "boots"],
+  ["lost a later override", {}, { restored: { at: "earlier" } }, "boots"],
+  ["came with its GuestPair", {}, { restored: { isRebuilt: null } }, "boots"],
+  ["is that of a VM that has run since", {}, { otherVolumesOn: null }, "boots"],
+  ["was never restored", {}, null, "boots"],
+])("a VM whose other replica %s", (_, report, note, expected) => {
+  const plans = {
+    boots: undefined,
+    waits: { actions: [], waitsFor: expect.stringMatching(/volumes on node-a .*--force-owner node-b .*--i-know/) },
+    stalls: {
+      actions: [],
+      problem: {
+        reason: "GenerationConflict",
+        message: expect.stringMatching(/on node-a ran .*--force-owner node-a .*on node-b/),
+      },
+    },
+  };
+  expect(findRestoredBootBlocker(restore({}, {}), confirm(report, note))).toEqual(plans[expected]);
+});
+
+test.each([
+  ["a Block volume", { spec: { volumeMode: "Block" } }],
+  ["a lost claim", { status: { phase: "Lost" } }],
+])("the boot does not wait for a replica with %s", (_, claim) => {
+  expect(findRestoredBootBlocker(restore({}, claim), confirm({}))).toBeUndefined();
+});
+
+test.each<[string, GuestContext, Json | null, Json | null, boolean]>([
+  ["restored and outdated", restore({}, {}), withGeneration({}, "Empty"), {}, true],
+  ["blank", restore({}, {}), blank, {}, false],
+  ["half resynced", restore({}, {}), withGeneration({}, "Inconsistent"), {}, false],
+  ["without a report", restore({}, {}), null, {}, false],
+  ["outdated without a restore", restore({}, {}), withGeneration({}, "Empty"), null, false],
+  ["outdated after another override", restore({}, {}), withGeneration({}, "Empty"), { restored: null }, false],
+  ["outdated on the claims that the VM wrote to", context, withGeneration({}, "Empty"), {}, false],
+])("whether a replica that is %s may have the backup's data", (_, each, report, note, expected) => {
+  const confirmed = confirm(report, note);
+  expect(mayBeBackedUpCopy(each, confirmed, confirmed.sides[0])).toBe(expected);
 });
