@@ -80,6 +80,7 @@ test.each<[string, Json, Json, boolean]>([
   ["of a restored VM", { labels }, {}, false],
   ["that was restored to another namespace", { labels, namespace: "test" }, {}, true],
   ["of a GuestPair that was just lost", {}, lostPair, false],
+  ["that a lost GuestPair never had", { annotations: null }, lostPair, false],
   ["of a lost GuestPair", {}, { guest: observed.guest, stall: { reason: "PairLost", message: "" } }, false],
 ])("whether the summary %s is removed", (_, metadata, previous, isRemoved) => {
   const unplaced = { ...withMetadata(metadata), pair: undefined, previous };
@@ -183,11 +184,20 @@ test.each<[string, Json | null, Json | null, "boots" | "waits" | "stalls"]>([
   expect(findRestoredBootBlocker(restore({}, {}), confirm(report, note))).toEqual(plans[expected]);
 });
 
+test("the boot does not wait before an engine has reported the confirmation", () => {
+  expect(findRestoredBootBlocker(restore({}, {}), { ...confirm({}), sides: view.sides })).toBeUndefined();
+});
+
 test.each([
-  ["a Block volume", { spec: { volumeMode: "Block" } }],
-  ["a lost claim", { status: { phase: "Lost" } }],
-])("the boot does not wait for a replica with %s", (_, claim) => {
-  expect(findRestoredBootBlocker(restore({}, claim), confirm({}))).toBeUndefined();
+  ["a file system volume", {}, true],
+  ["a Block volume", { spec: { volumeMode: "Block" } }, false],
+  ["a lost claim", { status: { phase: "Lost" } }, false],
+])("whether the boot waits for a replica with a TPM and %s", (_, claim, waits) => {
+  const restored = restore({}, claim);
+  const source = change(restored.source, { spec: { domain: { devices: { tpm: { persistent: true } } } } });
+  const state = { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { name: "state", uid: "state" } };
+  const withTpm = { ...restored, source, observed: { ...restored.observed, listStateClaims: () => [state] } };
+  expect(findRestoredBootBlocker(withTpm, confirm({})) !== undefined).toBe(waits);
 });
 
 test.each<[string, GuestContext, Json | null, Json | null, boolean]>([
