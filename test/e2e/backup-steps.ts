@@ -75,11 +75,7 @@ export class BackupSteps {
     const before = await this.#waitFor(({ status }) => status?.primary !== undefined);
     const recorded = before.map(({ status }) => status?.primary?.node ?? "");
     const primaries = recorded.map((node, index) => (vms[index]?.name === missedFailover ? otherNode(node) : node));
-    const missed = before.find(({ metadata }) => metadata.name === missedFailover)?.status;
-    if (missed !== undefined) {
-      await this.#scaleOperator(0);
-      process.kill(qemuOf(missed.guest ?? "", missed.primary?.node ?? ""), "SIGKILL");
-    }
+    await this.#failOverWithoutOperator(before.find(({ metadata }) => metadata.name === missedFailover));
     const clients = await Promise.all(vms.map((vm) => ClusterWitness.watch(this.#platform, vm, { firstConnection })));
     const confirmed = clients.map(({ confirmedCounts }) => confirmedCounts);
     this.#firstConnection += confirmed[0]?.length ?? 0;
@@ -145,6 +141,13 @@ export class BackupSteps {
     await select("RestoreUnconfirmed", recorded);
     await (current === recorded ? undefined : select("GenerationConflict", current));
     await this.#setReprotect(name, "Automatic");
+  }
+
+  async #failOverWithoutOperator(vm: ProtectedVm | undefined): Promise<void> {
+    if (vm !== undefined) {
+      await this.#scaleOperator(0);
+      process.kill(qemuOf(vm.status?.guest ?? "", vm.status?.primary?.node ?? ""), "SIGKILL");
+    }
   }
 
   async #scaleOperator(count: number): Promise<void> {

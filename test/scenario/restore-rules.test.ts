@@ -200,15 +200,21 @@ test.each([
   expect(findRestoredBootBlocker(withTpm, confirm({})) !== undefined).toBe(waits);
 });
 
-test.each<[string, GuestContext, Json | null, Json | null, boolean]>([
-  ["restored and outdated", restore({}, {}), withGeneration({}, "Empty"), {}, true],
-  ["blank", restore({}, {}), blank, {}, false],
-  ["half resynced", restore({}, {}), withGeneration({}, "Inconsistent"), {}, false],
-  ["without a report", restore({}, {}), null, {}, false],
-  ["outdated without a restore", restore({}, {}), withGeneration({}, "Empty"), null, false],
-  ["outdated after another override", restore({}, {}), withGeneration({}, "Empty"), { restored: null }, false],
-  ["outdated on the claims that the VM wrote to", context, withGeneration({}, "Empty"), {}, false],
-])("whether a replica that is %s may have the backup's data", (_, each, report, note, expected) => {
+const outdated = withGeneration({}, "Empty");
+
+test.each<[string, Json | null, Json | null, boolean]>([
+  ["restored and outdated", outdated, {}, true],
+  ["blank", blank, {}, false],
+  ["half resynced", withGeneration({}, "Inconsistent"), {}, false],
+  ["without a report", null, {}, false],
+  ["outdated without a restore", outdated, null, false],
+  ["outdated after another override", outdated, { restored: null }, false],
+])("whether a replica that is %s may have the backup's data", (_, report, note, expected) => {
   const confirmed = confirm(report, note);
-  expect(mayBeBackedUpCopy(each, confirmed, confirmed.sides[0])).toBe(expected);
+  expect(mayBeBackedUpCopy(restore({}, {}), confirmed, confirmed.sides[0])).toBe(expected);
+});
+
+test("an outdated replica on the claims that the VM wrote to does not have the backup's data", () => {
+  const confirmed = confirm(outdated);
+  expect(mayBeBackedUpCopy(context, confirmed, confirmed.sides[0])).toBe(false);
 });
