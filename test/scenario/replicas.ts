@@ -142,7 +142,9 @@ export class SimulatedReplica {
       record?.stored.replica === replica && stored.ids.get(disk) === record.id;
     const carrier =
       volumes.find((volume) => belongsTo(volume, this.#stored)) ??
-      volumes.find((volume) => volume.isBlock !== true && volume.record !== undefined && belongsTo(volume, volume.record.stored));
+      volumes.find(
+        (volume) => volume.isBlock !== true && volume.record !== undefined && belongsTo(volume, volume.record.stored),
+      );
     const isKnown = carrier !== undefined && belongsTo(carrier, this.#stored);
     this.#isBehindNode = isKnown && (carrier.record?.stored.time ?? "") < (this.#stored.time ?? "");
     const carried = carrier?.isBlock === true ? this.#stored : carrier?.record?.stored;
