@@ -381,7 +381,8 @@ class Harness {
       `--metrics=127.0.0.1:${this.#port}`,
       ...[`--cert=${certPath}`, `--key=${keyPath}`, `--ca=${caPath}`],
     ];
-    const child = spawn(process.execPath, args, { stdio: ["ignore", process.stderr, "inherit"] });
+    const env = { ...process.env, ...readMallocSettings(this.#root) };
+    const child = spawn(process.execPath, args, { env, stdio: ["ignore", process.stderr, "inherit"] });
     await once(child, "spawn");
     const running = { child, pid: present(child.pid, "process") };
     this.#operator = running;
@@ -480,6 +481,13 @@ class Harness {
       });
     });
   }
+}
+
+/** Each release runs with the settings of its own chart. */
+function readMallocSettings(root: string): Readonly<Record<string, string>> {
+  const template = readFileSync(join(root, "charts/twinrun/templates/operator/deployment.yaml"), "utf8");
+  const settings = [...template.matchAll(/name: (MALLOC_\w+), value: "(\d+)"/g)];
+  return Object.fromEntries(settings.map(([, name = "", value = ""]) => [name, value]));
 }
 
 async function installKinds(cluster: Cluster, root: string): Promise<void> {

@@ -673,6 +673,10 @@ patches:
             valueFrom:
               fieldRef:
                 fieldPath: metadata.namespace
+          - name: MALLOC_ARENA_MAX
+            value: "1"
+          - name: MALLOC_MMAP_THRESHOLD_
+            value: "131072"
           - name: TWINRUN_FOLLOW_RUN_STRATEGY
             value: "false"
           - name: TWINRUN_ISOLATE_NEEDED_HOSTS

@@ -574,10 +574,10 @@ patches:
         path: /spec/template/spec/containers/0/args/12
         value: --streams=0.0.0.0:10250
       - op: replace
-        path: /spec/template/spec/containers/0/env/2/value
+        path: /spec/template/spec/containers/0/env/4/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/12/value
+        path: /spec/template/spec/containers/0/env/14/value
         value: "false"
   - target:
       kind: Deployment

@@ -196,28 +196,28 @@ patches:
       - op: remove
         path: /spec/template/spec/initContainers
       - op: replace
-        path: /spec/template/spec/containers/0/env/3/value
-        value: "false"
-      - op: replace
-        path: /spec/template/spec/containers/0/env/4/value
-        value: "true"
-      - op: replace
         path: /spec/template/spec/containers/0/env/5/value
-        value: "true"
+        value: "false"
       - op: replace
         path: /spec/template/spec/containers/0/env/6/value
-        value: "false"
+        value: "true"
       - op: replace
         path: /spec/template/spec/containers/0/env/7/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/10/value
+        path: /spec/template/spec/containers/0/env/8/value
+        value: "false"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/9/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/11/value
+        path: /spec/template/spec/containers/0/env/12/value
         value: "true"
       - op: replace
         path: /spec/template/spec/containers/0/env/13/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/15/value
         value: |-
           {
             "agentPort": 7002,

@@ -433,6 +433,10 @@ patches:
             valueFrom:
               fieldRef:
                 fieldPath: metadata.namespace
+          - name: MALLOC_ARENA_MAX
+            value: "1"
+          - name: MALLOC_MMAP_THRESHOLD_
+            value: "131072"
           - name: TWINRUN_FOLLOW_RUN_STRATEGY
             value: "true"
           - name: TWINRUN_ISOLATE_NEEDED_HOSTS

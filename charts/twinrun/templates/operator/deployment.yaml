@@ -142,6 +142,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # By default, each of V8's threads keeps the memory that it has freed, and large buffers fragment the heap.
+            - { name: MALLOC_ARENA_MAX, value: "1" }
+            - { name: MALLOC_MMAP_THRESHOLD_, value: "131072" }
             - name: TWINRUN_FOLLOW_RUN_STRATEGY
               value: {{ .Values.guests.followRunStrategy | quote }}
             - name: TWINRUN_ISOLATE_NEEDED_HOSTS
