@@ -18,6 +18,7 @@ const VMS = {
   "adopted with a TPM": "vm web stopped lan tpm; apply web ref=web nodes=node-a,node-b",
 };
 const BLOCK_VM = `${VMS.template} block`;
+const ADOPTED_BLOCK_VM = "vm web stopped lan block; apply web ref=web nodes=node-a,node-b";
 const FAIL_OVER = "kill node-a; wait 15";
 const RUN_ALONE_ON_B = "power node-a off; wait 3";
 const RESTORE_LABEL = "velero.io/restore-name";
@@ -265,6 +266,9 @@ function expectProtectedWith(scenario: OperatorScenario, node: string, write: Wr
 const readWrite = (scenario: OperatorScenario, node: string): Write | undefined =>
   scenario.cluster.volumes.listOf(findInstance(scenario, node))[0]?.content.write;
 
+const isStored = ({ cluster }: OperatorScenario, write: Write | undefined): boolean =>
+  cluster.volumes.list().some(({ content }) => continues(content.write, present(write, "a write")));
+
 describe("a backup whose ProtectedVM has missed a failover to node-b, because no operator ran,", () => {
   type Restored = { readonly scenario: OperatorScenario; readonly newest: Write | undefined };
 
@@ -303,27 +307,57 @@ describe("a backup whose ProtectedVM has missed a failover to node-b, because no
   test("does not lose the newer replica if the protection is ended instead", async () => {
     const { scenario, newest } = await restoreStale("new", VMS.adopted);
     await run(scenario, "delete web; wait 60");
-    const writes = scenario.cluster.volumes.list().map(({ content }) => content.write);
-    expect(writes.some((write) => continues(write, present(newest, "a write")))).toBe(true);
+    expect(isStored(scenario, newest)).toBe(true);
     expect(scenario.cluster.volumes.listRunning()).toEqual([]);
   });
 
-  test("retains the newer Block volume, which its node calls Empty, and can boot from it", async () => {
-    const { scenario, newest } = await restoreStale("original", BLOCK_VM);
+  test.each([
+    ["new", BLOCK_VM],
+    ["original", BLOCK_VM],
+    ["new", ADOPTED_BLOCK_VM],
+  ] as const)("retains the newer Block volume on the %s nodes, and can boot from it (%s)", async (nodes, create) => {
+    const { scenario, newest } = await restoreStale(nodes, create);
+    expect(isStored(scenario, newest)).toBe(true);
     expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
     const [retired] = readRetired(scenario);
-    expect([retired?.["node"], retired?.["content"]]).toEqual(["node-b", undefined]);
+    expect([retired?.["node"], retired?.["reason"], retired?.["content"]]).toEqual(["node-b", "Diverged", undefined]);
     await run(scenario, `force web node-b certain ${readText(retired, "claim") ?? ""}; wait 40`);
     expectProtectedWith(scenario, "node-b", newest);
   });
+});
+
+test.each([
+  ["a Block volume", "new", BLOCK_VM],
+  ["a file system volume", "original", VMS.template],
+])("the last owner's copy on %s can still boot after the other is confirmed (%s nodes)", async (_, nodes, create) => {
+  const original = await start(`${create}; wait 12`);
+  const [backup, newest] = [backUp(original), readWrite(original, "node-a")];
+  await run(original, "wait 3; delete web; wait 30");
+  const scenario = nodes === "new" ? await start() : original;
+  restore(scenario, backup);
+  await run(scenario, "wait 3; force web node-b certain; wait 24");
+  const [retired] = readRetired(scenario);
+  expect(retired).toMatchObject({ node: "node-a", reason: "Diverged" });
+  await run(scenario, `force web node-a certain ${readText(retired, "claim") ?? ""}; wait 40`);
+  expectProtectedWith(scenario, "node-a", newest);
+});
+
+test("a Block volume that is still being restored is retained too", async () => {
+  const [backup, scenario] = [backUp(await start(`${BLOCK_VM}; wait 12`)), await start()];
+  restore(scenario, backup);
+  const claim = find(scenario, CLAIM);
+  scenario.cluster.setStatus(CLAIM, claim.metadata, { phase: "Pending" });
+  await run(scenario, "wait 3; force web node-a certain; wait 24");
+  expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  expect(readRetired(scenario)).toMatchObject([{ claim: claim.metadata.name, reason: "Diverged" }]);
 });
 
 describe("a restore to the original nodes", () => {
   test.each([
     ["a file system volume", VMS.template, "wait 5", []],
     ["a file system volume, after a later failover", VMS.template, FAIL_OVER, []],
-    ["a Block volume", BLOCK_VM, "wait 5", []],
-    // Nothing shows whether the failover preceded the backup.
+    // A node's record of a Block volume may be about another restore, or a time after the backup.
+    ["a Block volume", BLOCK_VM, "wait 5", [{ node: "node-b", reason: "Diverged" }]],
     ["a Block volume, after a later failover", BLOCK_VM, FAIL_OVER, [{ node: "node-b", reason: "Diverged" }]],
   ])("is protected without help on %s", async (_, create, later, retired) => {
     const scenario = await start(`${create}; wait 12`);

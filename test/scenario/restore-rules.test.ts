@@ -144,7 +144,8 @@ function confirm(report: Json | null, note: Json | null = {}): PairView {
   const content = { state: "Consistent", generation: { term: 3, isOwner: true } };
   const override = { at: AT, term: 4 };
   const peer = change(change(view.sides[0], { report: { override, isRetired: true, content } }), { report });
-  const confirmed = { otherVolumesOn: "node-b", restored: { at: AT, term: 2, isRebuilt: true } } as const;
+  const restored = { at: AT, term: 2, isRebuilt: true } as const;
+  const confirmed = { otherVolumesOn: "node-b", restored, restoredClaims: ["new web-disk"] };
   const notes = change({ ...view.notes, override: confirmed }, { override: note });
   return { ...view, notes, sides: [peer, change(view.sides[1], { report: { override } })] };
 }
@@ -206,15 +207,17 @@ test.each<[string, Json | null, Json | null, boolean]>([
   ["restored and outdated", outdated, {}, true],
   ["blank", blank, {}, false],
   ["half resynced", withGeneration({}, "Inconsistent"), {}, false],
-  ["without a report", null, {}, false],
+  ["without a report", null, {}, true],
+  ["half resynced by its node's record", { ...withGeneration({}, "Inconsistent"), wantedShape: "standby" }, {}, true],
   ["outdated without a restore", outdated, null, false],
-  ["outdated after another override", outdated, { restored: null }, false],
+  ["outdated after the other was confirmed", outdated, { restored: null }, true],
+  ["outdated on claims from after the restore", outdated, { restoredClaims: ["other"] }, false],
 ])("whether a replica that is %s may have the backup's data", (_, report, note, expected) => {
   const confirmed = confirm(report, note);
   expect(mayBeBackedUpCopy(restore({}, {}), confirmed, confirmed.sides[0])).toBe(expected);
 });
 
 test("an outdated replica on the claims that the VM wrote to does not have the backup's data", () => {
-  const confirmed = confirm(outdated);
+  const confirmed = confirm(outdated, { restoredClaims: Object.values(view.notes.claims?.["node-a"] ?? {}) });
   expect(mayBeBackedUpCopy(context, confirmed, confirmed.sides[0])).toBe(false);
 });

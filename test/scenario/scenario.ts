@@ -5,6 +5,7 @@
  *   vm NAME [stopped] [lun] [local=NODE] [on=NODE]   a VirtualMachine with one disk, as a user has it; on local storage it is
  *                                                on NODE already, or where KubeVirt starts it first if nobody says where
  *     [lan] [plugged] [tpm]                      it is on a multus network, not on the pod's; its disk is hotpluggable; it has a TPM
+ *     [block]                                    its disk is a Block volume
  *   edit vm|vmi NAMESPACE/NAME-PREFIX JSON       merges a patch into a VirtualMachine or its instance, the status included
  *   migrations busy|differs|interrupted|garbled|undeclared|unheard|owned|well   what becomes of migrations from here on
  *   await-restart NAME                           its status is that of a release which asks for a restart of every guest that runs
@@ -644,7 +645,7 @@ export class OperatorScenario {
         name: `${name}-disk`,
         ...(chosen === undefined ? {} : { annotations: { [LOCAL_ANNOTATION]: chosen } }),
       },
-      spec: { resources: { requests: { storage: "10Gi" } } },
+      spec: { resources: { requests: { storage: "10Gi" } }, ...(options.includes("block") && { volumeMode: "Block" }) },
     });
     if (on !== undefined) {
       this.#cluster.bindTo(claim, on);

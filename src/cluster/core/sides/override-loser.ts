@@ -11,7 +11,7 @@ import { findOwnerSide } from "../guest/power-view.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { listWritableClaims } from "./owner-volumes.ts";
+import { hasImageFile, listWritableClaims, type WritableClaim } from "./owner-volumes.ts";
 
 export const findLastOverride = ({ sides }: PairView): PairReport["override"] =>
   sides.flatMap(({ report }) => report?.override ?? []).toSorted((left, right) => right.term - left.term)[0];
@@ -30,7 +30,11 @@ export function findRestoredCopy(context: GuestContext, view: PairView): PairSid
 /** True if both replicas came from a backup, and the selected one continued this one when that was taken. */
 function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
   const restored = view.notes.override?.restored;
-  if (restored === undefined || restored.at !== findLastOverride(view)?.at) {
+  if (
+    restored === undefined ||
+    restored.at !== findLastOverride(view)?.at ||
+    hasUnrecordedBackup(context, view, side)
+  ) {
     return false;
   }
   return isOlderThanOwner(side, restored.term) && !hasRecordedClaim(context, view, side);
@@ -48,7 +52,25 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
     return undefined;
   }
   const isSuspect = (view.notes.inSyncTerm ?? 0) < override.term && hasRecordedClaim(context, view, side);
-  return isRefusingPrimary(side) || (isSuspect && mayHaveOtherData(side, override)) ? side : undefined;
+  const mayBeNewer = (isSuspect && mayHaveOtherData(side, override)) || hasUnrecordedBackup(context, view, side);
+  return isRefusingPrimary(side) || mayBeNewer ? side : undefined;
+}
+
+/** Lists the side's claims that came from a backup, unless the VM has used them since. */
+function listRestoredClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
+  const restored = view.notes.override?.restoredClaims;
+  return restored === undefined || hasRecordedClaim(context, view, side)
+    ? []
+    : listWritableClaims(context, side).filter(({ uid }) => uid !== undefined && restored.includes(uid));
+}
+
+/**
+ * True if the side has a backup's data without its generation, so that nothing can prove it older than the owner's. Its engine would
+ * let it be overwritten. What its node has recorded may be about a later time, or about another restore.
+ */
+export function hasUnrecordedBackup(context: GuestContext, view: PairView, side: PairSide): boolean {
+  const claims = listRestoredClaims(context, view, side);
+  return claims.length > 0 && !hasImageFile(context, view, side, claims);
 }
 
 export const isSideReleased = ({ notes }: PairView, { node }: PairSide, term: number): boolean =>
@@ -70,13 +92,13 @@ function mayHaveOtherData({ report }: PairSide, override: PairReport["override"]
 }
 
 /**
- * True if the side is reported as Empty, but may have a backup's data. Its node has seen later writes, so it takes the volumes for
- * outdated ones. They can boot once they are selected.
+ * True if the side may have a backup's data, whatever it reports. Its node has only a record of earlier volumes, or has seen later
+ * writes, and takes these for outdated ones. They can boot once they are selected.
  */
 export function mayBeBackedUpCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
   const { state, generation } = side.report?.content ?? {};
-  const isRestored = view.notes.override?.restored !== undefined && !hasRecordedClaim(context, view, side);
-  return isRestored && state === "Empty" && generation !== undefined;
+  const isOutdated = state === "Empty" && generation !== undefined;
+  return listRestoredClaims(context, view, side).length > 0 && (isOutdated || !hasExaminedVolumes(side));
 }
 
 /** True until an override has selected these volumes. A QEMU on them would let the present primary overwrite them. */

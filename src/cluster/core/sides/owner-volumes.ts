@@ -16,7 +16,7 @@ import type { GuestNotes } from "../../../api/notes-schema.ts";
 import { asText } from "../../../lib/json-merge.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
-type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
+export type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
 
 /** Includes the firmware state: a boot with an empty TPM would overwrite the keys on the other side. */
 export function listWritableClaims(context: GuestContext, side: PairSide): readonly WritableClaim[] {
@@ -83,6 +83,17 @@ export function planBlockClaimsNote(
     return uids.length === 0 ? [] : [[side.vmiName.name, Object.fromEntries(uids)] as const];
   });
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+/** True if one of these claims has a disk's image file. The record of a Block volume is only on its node, and in no backup. */
+export function hasImageFile(
+  context: GuestContext,
+  view: PairView,
+  side: PairSide,
+  claims: readonly WritableClaim[],
+): boolean {
+  const blocks = planBlockClaimsNote(context, view)?.[side.vmiName.name] ?? {};
+  return claims.some(({ volume }) => volume !== STATE_VOLUME && !(volume in blocks));
 }
 
 /** Undefined unless an instance runs from all of them. */

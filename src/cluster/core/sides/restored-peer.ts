@@ -7,10 +7,9 @@
 import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
-import { STATE_VOLUME } from "../objects/persistent-state.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findLastOverride, isRefusingPrimary, isSideReleased } from "./override-loser.ts";
-import { listWritableClaims, planBlockClaimsNote } from "./owner-volumes.ts";
+import { findLastOverride, hasUnrecordedBackup, isRefusingPrimary, isSideReleased } from "./override-loser.ts";
+import { hasImageFile, listWritableClaims } from "./owner-volumes.ts";
 import type { SidePlan } from "./side-template.ts";
 
 /** Finds the replica that the boot waits for, because it may be newer than the selected one. */
@@ -31,14 +30,11 @@ function isBlank(side: PairSide): boolean {
   return hasExaminedVolumes(side) && content?.state === "Empty" && content.generation === undefined;
 }
 
-/** The generation of a Block volume is on its node, and may be from after the backup. Without all its claims, a side gets no QEMU. */
+/** Without all its claims, a side gets no QEMU. */
 function hasOwnGeneration(context: GuestContext, view: PairView, side: PairSide): boolean {
   const claims = listWritableClaims(context, side);
-  const blocks = planBlockClaimsNote(context, view)?.[side.vmiName.name] ?? {};
-  return (
-    claims.every(({ uid }) => uid !== undefined) &&
-    claims.some(({ volume }) => volume !== STATE_VOLUME && !(volume in blocks))
-  );
+  const isComplete = claims.every(({ uid }) => uid !== undefined);
+  return isComplete && hasImageFile(context, view, side, claims) && !hasUnrecordedBackup(context, view, side);
 }
 
 export function findRestoredBootBlocker(context: GuestContext, view: PairView): SidePlan | undefined {

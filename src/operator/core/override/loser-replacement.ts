@@ -139,6 +139,7 @@ export function planOverrideNote(context: GuestContext, view: PairView, exchange
     otherVolumesOn: exchange.otherVolumesOn ?? retained.otherVolumesOn,
     displacedOrigin: planDisplacedOrigin(context, view, exchange),
     restored: retained.restored,
+    restoredClaims: retained.restoredClaims,
     released: planRelease(context, view, exchange) ?? retained.released,
   });
   return Object.keys(note).length === 0 ? undefined : note;
@@ -146,11 +147,12 @@ export function planOverrideNote(context: GuestContext, view: PairView, exchange
 
 /** Retains the note, except what it says about the volumes that are `leaving`. */
 function retainUntilSync(view: PairView, leaving: PairSide | undefined): OverrideNote {
-  const { otherVolumesOn, restored, released } = view.notes.override ?? {};
+  const { otherVolumesOn, restored, restoredClaims, released } = view.notes.override ?? {};
   const isOver = [leaving, findRunningSide(view)].some((side) => side?.node === otherVolumesOn);
   return {
     otherVolumesOn: isOver ? undefined : otherVolumesOn,
     restored,
+    restoredClaims,
     released: released?.node === leaving?.node ? undefined : released,
   };
 }

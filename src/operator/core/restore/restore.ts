@@ -48,7 +48,7 @@ import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { findPort } from "../move/side-replacement.ts";
 import { readSummary, rebuildPair } from "./replica-summary.ts";
-import { findDatalessClaim, findUnrestoredObject, planClaimNodes } from "./restored-claims.ts";
+import { findDatalessClaim, findUnrestoredObject, listRestoredUids, planClaimNodes } from "./restored-claims.ts";
 import type { GuestNotes } from "../../../api/notes-schema.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
@@ -274,8 +274,12 @@ function planRestoredNote(
   const note = planOverrideNote(context, view, { otherVolumesOn: selection?.otherVolumesOn });
   const { owner = { node: view.notes.first, term: 1 } } = view.notes;
   const request = selection?.rolePlan.override;
+  if (request === undefined) {
+    return note;
+  }
+  const confirmed = { ...note, restoredClaims: listRestoredUids(context, view) };
   const basis = { term: owner.term, isRebuilt: isRebuilt(context.observed, view) || note?.restored?.isRebuilt };
-  return request?.node === owner.node ? { ...note, restored: { at: request.at, ...basis } } : note;
+  return request.node === owner.node ? { ...confirmed, restored: { at: request.at, ...basis } } : confirmed;
 }
 
 /** True if only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are those that the VM wrote to. */

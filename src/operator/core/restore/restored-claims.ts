@@ -33,6 +33,14 @@ const isUnbound = ({ spec, status }: Claim): boolean => (spec?.volumeName ?? "")
 const awaitsData = (claim: Claim): boolean =>
   isUnbound(claim) && (claim.spec?.dataSource ?? claim.spec?.selector) !== undefined;
 
+const isDataless = (claim: Claim): boolean => isUnbound(claim) && !awaitsData(claim);
+
+/** Lists the uids of the writable claims that have data, or will get it. */
+export const listRestoredUids = (context: GuestContext, { sides }: PairView): readonly string[] =>
+  sides
+    .flatMap((side) => listDataClaims(context, side))
+    .flatMap(({ claim }) => (isDataless(claim) ? [] : (claim.metadata.uid ?? [])));
+
 /** Does the scheduler's part for claims that wait for their first pod. The VM gets no pod before they have their data. */
 export function planClaimNodes(context: GuestContext, { sides }: PairView): readonly Action[] {
   return sides.flatMap((side) =>
@@ -50,7 +58,7 @@ export function findDatalessClaim(context: GuestContext, view: PairView, side: P
   const recorded = view.notes.claims?.[side.node];
   return listDataClaims(context, side).find(({ volume, claim }) => {
     const hadData = recorded === undefined ? !view.isNew : volume in recorded;
-    return hadData && isUnbound(claim) && !awaitsData(claim);
+    return hadData && isDataless(claim);
   })?.claim.metadata.name;
 }
 

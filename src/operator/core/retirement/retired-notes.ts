@@ -111,8 +111,10 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
   // These were prepared for a resize or for a move to another namespace, and have never been attached.
   const isPrepared = ({ disk, volume }: DiskVolume): boolean =>
     isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
+  // A claim that is still being restored looks like an empty one.
+  const isRestored = ({ uid }: StoredVolume): boolean => view.notes.override?.restoredClaims?.includes(uid) === true;
   const decide = ({ volume }: DiskVolume): Verdict =>
-    continuedBy !== undefined && (isContinued || isEmptyOrNew(view, volume))
+    continuedBy !== undefined && !isRestored(volume) && (isContinued || isEmptyOrNew(view, volume))
       ? { reason: "Replaced", continuedBy, review }
       : { reason: "Diverged", review };
   const content = mayBeBackedUpCopy(context, view, side) ? undefined : readContent(side);
