@@ -476,7 +476,8 @@ export class SimulatedAgents {
     record.override = { ...override, term: record.term, basis };
     replica.restart();
     this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
-    if (!this.#sideOf(pair, node).hasGuest) {
+    const qemu = this.#findQemu(pair, node);
+    if (!this.#sideOf(pair, node).hasGuest && qemu !== undefined && isAssigned(pair, node, qemu.vmi)) {
       this.#kill(pair, node);
     }
   }

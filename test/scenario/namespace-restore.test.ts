@@ -380,6 +380,31 @@ test("a restored VM waits for the check of the other replica, until it is confir
   expect(scenario.cluster.volumes.listRunning()).toHaveLength(1);
 });
 
+describe("a VirtualMachine that a user starts before its restore is confirmed", () => {
+  test("does not boot before the other replica is checked", async () => {
+    const original = await start(`${VMS.adopted}; wait 12; operator off; kill node-a; wait 5`);
+    const scenario = await start();
+    restore(scenario, backUp(original));
+    await run(scenario, "wait 3; virtctl start web; wait 6; force web node-a certain; wait 24");
+    expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+    await expectStalled(scenario, "GenerationConflict", "--force-owner node-b");
+    await run(scenario, "force web node-b certain; wait 30");
+    expectProtectedWith(scenario, "node-b", readWrite(original, "node-b"));
+  });
+
+  test("does not get its Block volume overwritten before the operator has retired it", async () => {
+    const original = await start(`${ADOPTED_BLOCK_VM}; wait 12; ${FAIL_OVER}; operator off; kill node-b; wait 5`);
+    const scenario = await start();
+    restore(scenario, backUp(original));
+    await run(scenario, "wait 3; virtctl start web; wait 6; force web node-b certain; wait 4");
+    await run(scenario, "operator off; wait 15");
+    expect(scenario.cluster.volumes.listRunning()).toHaveLength(1);
+    await run(scenario, "operator on; wait 24");
+    expect(isStored(scenario, readWrite(original, "node-a"))).toBe(true);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  });
+});
+
 test("a VM that was stopped in its backup starts after the restore", async () => {
   const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
   const newest = readWrite(original, "node-a");

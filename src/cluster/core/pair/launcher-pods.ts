@@ -19,14 +19,21 @@ export const listActivePods = ({ status }: Vmi, node: string): readonly string[]
     .toSorted()
     .slice(0, PODS_MAX);
 
-/** A replica without a pod keeps its last uids: a QEMU can outlive its instance, and no other pod ever gets them. */
-export function planLauncherPods(view: PairView, nowMs: number): NonNullable<GuestNotes["launcherPods"]> {
+/**
+ * A replica without a pod keeps its last uids: a QEMU can outlive its instance, and no other pod ever gets them. So does the
+ * side that is `held`.
+ */
+export function planLauncherPods(
+  view: PairView,
+  nowMs: number,
+  held?: PairSide,
+): NonNullable<GuestNotes["launcherPods"]> {
   const entries = view.sides.flatMap((side): readonly (readonly [string, readonly string[]])[] => {
     const { node, vmi } = side;
     if (isOverdueStandby(view, side, nowMs)) {
       return [[node, []]];
     }
-    const active = vmi !== undefined && isReplica(vmi, view) ? listActivePods(vmi, node) : [];
+    const active = side !== held && vmi !== undefined && isReplica(vmi, view) ? listActivePods(vmi, node) : [];
     const uids = active.length > 0 ? active : view.notes.launcherPods?.[node];
     return uids === undefined ? [] : [[node, uids]];
   });

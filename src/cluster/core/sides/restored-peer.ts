@@ -8,7 +8,13 @@ import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findLastOverride, hasUnrecordedBackup, isRefusingPrimary, isSideReleased } from "./override-loser.ts";
+import {
+  findLastOverride,
+  findOverrideLoser,
+  hasUnrecordedBackup,
+  isRefusingPrimary,
+  isSideReleased,
+} from "./override-loser.ts";
 import { hasImageFile, listWritableClaims } from "./owner-volumes.ts";
 import type { SidePlan } from "./side-template.ts";
 
@@ -23,6 +29,18 @@ export function findUnclearedPeer(context: GuestContext, view: PairView): PairSi
   // The operator releases a restored replica once its generation shows that the owner continues it.
   const isCleared = isSideReleased(view, peer, override.term) || isBlank(peer);
   return !isCleared && hasOwnGeneration(context, view, peer) ? peer : undefined;
+}
+
+/**
+ * Finds the side whose engine must not get a QEMU, because it would boot or be overwritten. The operator creates no VMI for it, but
+ * KubeVirt does if a user starts the VirtualMachine.
+ */
+export function findHeldSide(context: GuestContext, view: PairView): PairSide | undefined {
+  const loser = findOverrideLoser(context, view);
+  if (loser !== undefined && hasUnrecordedBackup(context, view, loser)) {
+    return loser;
+  }
+  return findUnclearedPeer(context, view) && findOwnerSide(view);
 }
 
 function isBlank(side: PairSide): boolean {

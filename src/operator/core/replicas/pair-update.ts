@@ -13,6 +13,7 @@ import { planLauncherPods } from "../../../cluster/core/pair/launcher-pods.ts";
 import { findAdmissionBlocker } from "../../../cluster/core/pair/pair-admission.ts";
 import { planOrigin, encodePair, isApplied } from "../../../cluster/core/pair/pair-spec.ts";
 import { planHolderNote } from "../../../cluster/core/pair/claim-holder.ts";
+import { findHeldSide } from "../../../cluster/core/sides/restored-peer.ts";
 import { addRollbackGuard, type GuestNotes } from "../../../cluster/core/objects/guest-notes.ts";
 import type { DesiredPair, Action } from "../../../cluster/core/guest/plan-types.ts";
 
@@ -63,7 +64,9 @@ export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "
       virtualMachineUid: source.virtualMachine?.metadata.uid,
       macs: planMacsNote(source, identity.uid),
       hashedDisks: view.sides[0].hashedNames,
-      launcherPods: isRestoring ? view.notes.launcherPods : planLauncherPods(view, observed.nowMs),
+      launcherPods: isRestoring
+        ? view.notes.launcherPods
+        : planLauncherPods(view, observed.nowMs, findHeldSide(context, view)),
       isPending: isPending || undefined,
     },
   };
