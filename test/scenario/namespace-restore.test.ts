@@ -405,6 +405,15 @@ describe("a VirtualMachine that a user starts before its restore is confirmed", 
   });
 });
 
+test("an override that is part of the backup does not confirm its restore", async () => {
+  const original = await start(`${VMS.template}; wait 12; operator off; force web node-a certain`);
+  const scenario = await start();
+  restore(scenario, backUp(original));
+  await run(scenario, "wait 15");
+  expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+  await expectStalled(scenario, "RestoreUnconfirmed", "--force-owner node-a");
+});
+
 test("a VM that was stopped in its backup starts after the restore", async () => {
   const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
   const newest = readWrite(original, "node-a");

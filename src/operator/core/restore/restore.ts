@@ -109,11 +109,24 @@ function planMissingPair(observed: Observed): Outcome | undefined {
     const stalled = findEarlierVm(observed);
     return stalled && stall(stalled);
   }
+  if (observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined) {
+    return refuseEarlyOverride();
+  }
   const pair = rebuildPair(observed, summary);
   // A creation, unlike an apply, cannot change a GuestPair that the cache does not have yet.
   return typeof pair === "string"
     ? stall(incomplete(pair))
     : { ...stall(incomplete("its GuestPair is being rebuilt")), actions: [{ tag: "createObject", object: pair }] };
+}
+
+/** A request that precedes the GuestPair may be part of the backup. It would boot the VM without a user's confirmation. */
+function refuseEarlyOverride(): Outcome {
+  const message = "the override may come from the backup: repeat it when the VM stalls with RestoreUnconfirmed";
+  return {
+    ...stall(incomplete(message)),
+    actions: [{ tag: "clearRequest", annotation: requestAnnotations.forceOwner }],
+    events: [{ type: "Warning", reason: "OverrideRefused", message }],
+  };
 }
 
 function findEarlierVm(observed: Observed): RestoreStall | undefined {
