@@ -414,6 +414,17 @@ test("an override that is part of the backup does not confirm its restore", asyn
   await expectStalled(scenario, "RestoreUnconfirmed", "--force-owner node-a");
 });
 
+test("a manifest that replaces a restored ProtectedVM does not lift the restore's checks", async () => {
+  const original = await start(`${VMS.template}; wait 12; operator off; kill node-a; wait 5`);
+  const scenario = await start();
+  restore(scenario, backUp(original));
+  await run(scenario, "wait 3; annotate web twinrun.dev/replicas; wait 1; force web node-a certain; wait 15");
+  expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+  await expectStalled(scenario, "RestoreIncomplete", "twinrun.dev/replicas");
+  await run(scenario, "delete web; wait 3");
+  expect(scenario.cluster.listPairs()).toEqual([]);
+});
+
 test("a VM that was stopped in its backup starts after the restore", async () => {
   const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
   const newest = readWrite(original, "node-a");

@@ -32,6 +32,7 @@ import {
   findVmId,
   ID_ANNOTATION,
   readAnnotatedId,
+  SUMMARY_ANNOTATION,
 } from "../../../cluster/core/objects/vm-identity.ts";
 import { retainRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
 import { ownPort, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -231,13 +232,25 @@ function findUnknownId({ observed, source }: GuestContext, { pair }: PairView): 
       );
 }
 
-/** True until the first confirmation of a GuestPair that has only what the ProtectedVM's backup says. */
+/**
+ * True until the first confirmation of a GuestPair that has only what the ProtectedVM's backup says. No other pending one has an
+ * owner.
+ */
 const isRebuilt = (observed: Observed, { notes }: PairView): boolean =>
-  notes.isPending === true && readSummary(observed) !== undefined;
+  notes.isPending === true && (notes.owner ?? readSummary(observed)) !== undefined;
 
 function findMixedObjects(context: GuestContext, view: PairView): RestoreStall | undefined {
-  const summary = isRebuilt(context.observed, view) ? readSummary(context.observed) : undefined;
-  const object = summary && findUnrestoredObject(context, view, summary.notes);
+  if (!isRebuilt(context.observed, view)) {
+    return undefined;
+  }
+  const summary = readSummary(context.observed);
+  if (summary === undefined) {
+    return incomplete(
+      `the ProtectedVM has lost its restore's label or the annotation ${SUMMARY_ANNOTATION}, as when a manifest ` +
+        "replaces it: pause GitOps, delete all objects of the VM, and restore again",
+    );
+  }
+  const object = findUnrestoredObject(context, view, summary.notes);
   return object === undefined
     ? undefined
     : incomplete(
