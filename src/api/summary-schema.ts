@@ -33,6 +33,7 @@ export const replicaSummary = z.object({
     claimHolder: true,
     blank: true,
     resize: true,
+    cdDrive: true,
     followsRunStrategy: true,
     running: true,
   }),

@@ -425,6 +425,15 @@ test("a manifest that replaces a restored ProtectedVM does not lift the restore'
   expect(scenario.cluster.listPairs()).toEqual([]);
 });
 
+test("a restored VM still has its CD drive", async () => {
+  const [original, scenario] = [await start(), await start()];
+  original.cluster.settings = scenario.cluster.settings = { cdImage: "twinrun/twinrun:test" };
+  await run(original, `${VMS.template}; wait 12`);
+  restore(scenario, backUp(original));
+  await run(scenario, "wait 3; force web node-a certain; wait 24");
+  expect(readPath(find(scenario), "status", "hardware", "cdDrive")).toEqual({});
+});
+
 test("a VM that was stopped in its backup starts after the restore", async () => {
   const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
   const newest = readWrite(original, "node-a");

@@ -53,6 +53,8 @@ function encodeSummary(view: PairView): string | undefined {
     // The notes have no owner before the first sync.
     owner: decideOwnerNote(view) ?? (view.isNew ? undefined : { node: findOwnerSide(view).node, term: 1 }),
     override: override?.displacedOrigin && { displacedOrigin: override.displacedOrigin },
+    // The spec names the CD, whose claim gets another uid.
+    cdDrive: view.notes.cdDrive && {},
     running: running && { ...running, description: undefined },
   };
   const summary = replicaSummary.safeParse({ ...view.pair.spec, notes }).data;
