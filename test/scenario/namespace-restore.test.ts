@@ -434,6 +434,20 @@ test("a restored VM still has its CD drive", async () => {
   expect(readPath(find(scenario), "status", "hardware", "cdDrive")).toEqual({});
 });
 
+test("a user's retired Block claim is still retired after a restore", async () => {
+  const original = await start(`${ADOPTED_BLOCK_VM}; wait 12; power node-b off; wait 3; power node-a off`);
+  const diverged = original.cluster.volumes.list().find(({ claim }) => claim === "shop/web-disk")?.content.write;
+  await run(original, "power node-b on; wait 3; force web node-b certain; wait 14; power node-a on; wait 30");
+  expect(readRetired(original)).toMatchObject([{ claim: "web-disk", reason: "Diverged" }]);
+  // As without the policy that denies copies of stale claims.
+  original.cluster.setStatus("ProtectedVM", find(original).metadata, { staleClaims: null });
+  const scenario = await start();
+  restore(scenario, backUp(original));
+  await run(scenario, "wait 3; force web node-b certain; wait 50");
+  expect(isStored(scenario, diverged)).toBe(true);
+  expect(readRetired(scenario)).toContainEqual(expect.objectContaining({ claim: "web-disk", reason: "Diverged" }));
+});
+
 test("a VM that was stopped in its backup starts after the restore", async () => {
   const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
   const newest = readWrite(original, "node-a");

@@ -48,6 +48,7 @@ import { type OverridePlan, planOverrideRequest } from "../override/override-req
 import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { findPort } from "../move/side-replacement.ts";
+import { retireRestoredOrigin } from "../retirement/retired-notes.ts";
 import { readSummary, rebuildPair } from "./replica-summary.ts";
 import { findDatalessClaim, findUnrestoredObject, listRestoredUids, planClaimNodes } from "./restored-claims.ts";
 import type { GuestNotes } from "../../../api/notes-schema.ts";
@@ -277,7 +278,7 @@ function planConfirmation(context: GuestContext, view: PairView, updatePair: VmP
   if (isOverrideApplied(view, override) || isUntouched(context, view)) {
     // The request is closed by the next plan, so that an operator that dies in between does not lose the confirmation.
     return {
-      actions: update({ resumedBy: uid }, retainRoles(view)),
+      actions: update({ resumedBy: uid, ...retireRestoredOrigin(context, view) }, retainRoles(view)),
       findings: { waitsFor: "the restored VM to resume" },
     };
   }

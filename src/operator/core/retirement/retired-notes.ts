@@ -10,7 +10,14 @@
 import { hasSideSuffix } from "../../../api/guest-names.ts";
 import { RETIRED_VOLUMES_MAX, type RetiredNote } from "../../../api/retired-volumes.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
-import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import { readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
+import {
+  isCurrentStandbyInSync,
+  type PairSide,
+  type PairView,
+  viewFutureSide,
+} from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -36,7 +43,7 @@ import {
 import { continuesPeer, isEmptyOrNew, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import type { PairFacts, Outcome } from "../../../cluster/core/operation.ts";
-import { planClaimNotes, planBlockClaimsNote } from "../../../cluster/core/sides/owner-volumes.ts";
+import { listWritableClaims, planClaimNotes, planBlockClaimsNote } from "../../../cluster/core/sides/owner-volumes.ts";
 import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 
 type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };
@@ -122,6 +129,35 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
     ...attached.map((each) => encodeNote(observed, side, each, { ...decide(each), content })),
     ...others.filter(isPrepared).map((each) => encodeNote(observed, side, each, decide(each))),
   ];
+}
+
+/**
+ * Retires the claims of a displaced origin again, after a restore has given them other uids. Without their notes they would count
+ * as released, and be overwritten. Returns the notes that change.
+ */
+export function retireRestoredOrigin(
+  context: GuestContext,
+  view: PairView,
+): Pick<GuestNotes, "retired" | "override"> | undefined {
+  const { observed, identity } = context;
+  const displaced = readDisplacedOrigin(view.notes);
+  if (displaced === undefined) {
+    return undefined;
+  }
+  const vmi = { namespace: identity.namespace, name: displaced.vmi };
+  const origin = viewFutureSide(observed, view, { node: displaced.node, vmi, isOrigin: true });
+  const uids = listWritableClaims(context, origin).flatMap(({ uid }) => uid ?? []);
+  if (uids.every((uid) => displaced.uids.includes(uid))) {
+    return undefined;
+  }
+  const added = listAttachedVolumes(context, origin).map((each) =>
+    encodeNote(observed, origin, each, { reason: "Diverged" }),
+  );
+  const others = (view.notes.retired ?? []).filter(({ replica }) => replica !== displaced.vmi);
+  return {
+    retired: [...added, ...others].slice(0, RETIRED_VOLUMES_MAX),
+    override: { ...view.notes.override, displacedOrigin: { ...displaced, uids } },
+  };
 }
 
 function readContent({ report }: PairSide): RetiredNote["content"] {
