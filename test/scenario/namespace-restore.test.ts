@@ -61,6 +61,12 @@ function backUp(scenario: OperatorScenario, name = "first"): Backup {
   };
 }
 
+/** As without the policy that denies their snapshots. */
+function backUpWithStaleClaims(scenario: OperatorScenario): Backup {
+  scenario.cluster.setStatus("ProtectedVM", find(scenario).metadata, { staleClaims: null });
+  return backUp(scenario);
+}
+
 /** Skips the objects that exist, as Velero does. */
 function restore({ cluster }: OperatorScenario, { objects, volumes }: Backup): void {
   for (const object of objects.filter(({ kind, metadata }) => cluster.get(kind, metadata) === undefined)) {
@@ -439,13 +445,25 @@ test("a user's retired Block claim is still retired after a restore", async () =
   const diverged = original.cluster.volumes.list().find(({ claim }) => claim === "shop/web-disk")?.content.write;
   await run(original, "power node-b on; wait 3; force web node-b certain; wait 14; power node-a on; wait 30");
   expect(readRetired(original)).toMatchObject([{ claim: "web-disk", reason: "Diverged" }]);
-  // As without the policy that denies copies of stale claims.
-  original.cluster.setStatus("ProtectedVM", find(original).metadata, { staleClaims: null });
   const scenario = await start();
-  restore(scenario, backUp(original));
+  restore(scenario, backUpWithStaleClaims(original));
   await run(scenario, "wait 3; force web node-b certain; wait 50");
   expect(isStored(scenario, diverged)).toBe(true);
   expect(readRetired(scenario)).toContainEqual(expect.objectContaining({ claim: "web-disk", reason: "Diverged" }));
+});
+
+test("a GuestPair that has outlived the backup does not prove the backup's owner stale", async () => {
+  const scenario = await start(`${VMS.template}; wait 12; power node-b off; wait 5`);
+  const { cluster } = scenario;
+  const [backup, newest] = [backUpWithStaleClaims(scenario), readWrite(scenario, "node-a")];
+  await run(scenario, `power node-b on; wait 20; ${FAIL_OVER}; operator off`);
+  ["VirtualMachineInstance", "ProtectedVM", "DataVolume", CLAIM]
+    .flatMap((kind) => cluster.listKind(kind))
+    .forEach(({ kind, metadata }) => cluster.erase(kind, metadata));
+  restore(scenario, backup);
+  await run(scenario, "operator on; wait 5; force web node-b certain; wait 30");
+  expect(isStored(scenario, newest)).toBe(true);
+  expect(readRetired(scenario)).toMatchObject([{ node: "node-a", reason: "Diverged" }]);
 });
 
 test("a VM that was stopped in its backup starts after the restore", async () => {

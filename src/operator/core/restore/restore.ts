@@ -293,13 +293,17 @@ function planConfirmation(context: GuestContext, view: PairView, updatePair: VmP
   };
 }
 
+/** A GuestPair that has outlived the ProtectedVM, or comes from another backup, may not describe the restored volumes. */
+const readBackedUpOwner = (observed: Observed, notes: GuestNotes): GuestNotes["owner"] =>
+  readSummary(observed)?.notes.owner ?? notes.owner;
+
 function planRestoredNote(
   context: GuestContext,
   view: PairView,
   selection: OverridePlan | undefined,
 ): GuestNotes["override"] {
   const note = planOverrideNote(context, view, { otherVolumesOn: selection?.otherVolumesOn });
-  const { owner = { node: view.notes.first, term: 1 } } = view.notes;
+  const owner = readBackedUpOwner(context.observed, view.notes) ?? { node: view.notes.first, term: 1 };
   const request = selection?.rolePlan.override;
   if (request === undefined) {
     return note;
@@ -345,9 +349,7 @@ function findMissingClaims(context: GuestContext, view: PairView, node: string |
 }
 
 function unconfirmedStall({ identity, observed }: GuestContext, { notes, sides }: PairView): RestoreStall {
-  // A GuestPair that has outlived the ProtectedVM, or comes from another backup, may not describe the restored volumes.
-  const backedUp = readSummary(observed)?.notes.owner ?? notes.owner;
-  const owner = backedUp?.node === notes.owner?.node ? notes.owner : undefined;
+  const owner = readBackedUpOwner(observed, notes)?.node === notes.owner?.node ? notes.owner : undefined;
   const where =
     owner === undefined
       ? `It last ran on ${sides.map(({ node }) => node).join(" or ")}: see status.primary.node in the backup of its volumes`
