@@ -215,7 +215,7 @@ describe("a restore", () => {
     });
     const observed = scenario.cluster.observe("test/web", { previous: undefined, refusal: undefined }, 0);
     const { actions, status } = planProtectedVm(present(observed, "the copy"));
-    expect(actions).toEqual([]);
+    expect(actions).toEqual([{ tag: "annotateVm", annotations: { "twinrun.dev/replicas": null } }]);
     expect(status.conditions?.find(({ type }) => type === "Stalled")).toMatchObject({ reason: "RestoreIncomplete" });
   });
 
