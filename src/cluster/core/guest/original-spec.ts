@@ -1,13 +1,17 @@
 /** Original spec of an adopted VirtualMachine, which is modified while the guest is protected (adoption.ts). */
-import { isJson, mergeJson, parseJsonObject } from "../../../lib/json-merge.ts";
+import { isJson, type Json, mergeJson, parseJsonObject } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import type { VmSpec } from "../../../api/kube-types.ts";
 
 /** On the VirtualMachine: the merge patch for its spec that undoes the adoption. */
 export const ORIGINAL_ANNOTATION = "twinrun.dev/original";
 
-export const readOriginalSpec = ({ spec = {}, metadata }: VirtualMachine): VmSpec =>
-  mergeJson(spec, parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]));
+/** Empty if the VirtualMachine is not adopted. */
+export const readUndoPatch = ({ metadata }: VirtualMachine): Json =>
+  parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]);
+
+export const readOriginalSpec = (virtualMachine: VirtualMachine): VmSpec =>
+  mergeJson(virtualMachine.spec ?? {}, readUndoPatch(virtualMachine));
 
 /**
  * The spec with the CPU model that its owner requested, in place of one that the adoption wrote. Where the adoption has replaced an

@@ -20,7 +20,7 @@ import { parseNotes } from "../objects/guest-notes.ts";
 import { listResizedParts, applyHardware } from "../objects/hardware-changes.ts";
 import { readInstanceSpec, readHardware, type VmHardware } from "../objects/vm-hardware.ts";
 import { DEFERRED_ANNOTATION } from "./deferred-edit.ts";
-import { ORIGINAL_ANNOTATION, readOriginalSpec } from "./original-spec.ts";
+import { ORIGINAL_ANNOTATION, readOriginalSpec, readUndoPatch } from "./original-spec.ts";
 import type { Action, Observed } from "./plan-types.ts";
 import type { GuestNotes } from "../../../api/notes-schema.ts";
 import { type VmSpec, type InstanceInterface, listInstanceInterfaces } from "../../../api/kube-types.ts";
@@ -88,7 +88,7 @@ export function planVmRewrite(observed: Observed, hardware: HardwareSpec = {}): 
   });
   const template = { ...asObject(spec.template), spec: instance };
   const adopted = { ...original, template, running: spec.running, runStrategy: spec.runStrategy };
-  const { runStrategy } = parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]);
+  const { runStrategy } = readUndoPatch(vm);
   const annotations = {
     [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(adopted, original), runStrategy }),
     // The original spec has the edit.

@@ -1,6 +1,6 @@
 /** The runStrategy of an adopted VirtualMachine, which its owner's GitOps tool may set back at any time. */
-import { readText, parseJsonObject, asText } from "../../../lib/json-merge.ts";
-import { ORIGINAL_ANNOTATION } from "./original-spec.ts";
+import { readText, asText } from "../../../lib/json-merge.ts";
+import { readUndoPatch } from "./original-spec.ts";
 import type { PairView } from "./pair-view.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
 import type { VmSpec } from "../../../api/kube-types.ts";
@@ -15,9 +15,9 @@ export const restartsAutomatically = (spec: VmSpec | undefined): boolean =>
  * Decides the strategy while no VMI is to be created. The owner's own strategy has no effect while the VMI runs, so a
  * reapplied one stays until a replica ends. A VMI that KubeVirt creates in that moment has the hook, and waits for an engine.
  */
-export function decideIdleStrategy({ spec, metadata }: VirtualMachine, { sides, isInSync, pair }: PairView): string {
-  const original = readText(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]), "runStrategy");
-  if (!restartsAutomatically(spec) || original !== readRunStrategy(spec)) {
+export function decideIdleStrategy(vm: VirtualMachine, { sides, isInSync, pair }: PairView): string {
+  const original = readText(readUndoPatch(vm), "runStrategy");
+  if (!restartsAutomatically(vm.spec) || original !== readRunStrategy(vm.spec)) {
     return "Manual";
   }
   const areRunning = sides.every(({ vmi }) => vmi?.status?.phase === "Running" && !isTerminating(vmi));

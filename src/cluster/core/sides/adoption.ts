@@ -24,7 +24,7 @@ import {
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { type AdoptedSpec, DEFERRED_ANNOTATION, deferEdit, readEditedSpec } from "../guest/deferred-edit.ts";
 import type { GuestSource } from "../guest/guest-source.ts";
-import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
+import { ORIGINAL_ANNOTATION, readUndoPatch } from "../guest/original-spec.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, planInstanceEnd } from "../guest/plan-types.ts";
@@ -276,9 +276,6 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
   return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
-const readUndoPatch = ({ metadata }: VirtualMachine): Json =>
-  asObject(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]));
-
 function patchUndoStrategy(virtualMachine: VirtualMachine, runStrategy: string): Action {
   const undo = JSON.stringify({ ...omitRunning(readUndoPatch(virtualMachine)), runStrategy });
   return patchVirtualMachine(virtualMachine, { metadata: { annotations: { [ORIGINAL_ANNOTATION]: undo } } });
@@ -302,13 +299,12 @@ export const isMarkedForHalt = ({ virtualMachine }: Observed<"virtualMachine">):
  */
 export function planHalt(observed: Observed<"findVmi" | "virtualMachine">, reason: string): readonly Action[] {
   const { virtualMachine, findVmi } = observed;
-  const original = virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION];
-  if (virtualMachine === undefined || original === undefined) {
+  if (virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined) {
     return [];
   }
   const halted = { runStrategy: "Halted" };
   const annotations = {
-    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(parseJsonObject(original)), ...halted }),
+    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(readUndoPatch(virtualMachine)), ...halted }),
     [HALTED_ANNOTATION]: "true",
   };
   const { namespace = "", name } = virtualMachine.metadata;
@@ -328,7 +324,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
   }
   const { metadata } = virtualMachine;
   const original = metadata.annotations?.[ORIGINAL_ANNOTATION];
-  const spec = dropTwinrunKeys(parseJsonObject(original));
+  const spec = dropTwinrunKeys(readUndoPatch(virtualMachine));
   const own: readonly Action[] =
     original === undefined
       ? []

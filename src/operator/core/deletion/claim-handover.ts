@@ -11,19 +11,11 @@
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
-import {
-  diffJson,
-  isSameJson,
-  type Json,
-  mergeJson,
-  parseJsonObject,
-  asObjects,
-  asText,
-} from "../../../lib/json-merge.ts";
+import { diffJson, isSameJson, type Json, mergeJson, asObjects, asText } from "../../../lib/json-merge.ts";
 import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 import { DEFERRED_ANNOTATION, readEditedSpec } from "../../../cluster/core/guest/deferred-edit.ts";
 import { claimNameOf, listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
-import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
+import { ORIGINAL_ANNOTATION, readUndoPatch } from "../../../cluster/core/guest/original-spec.ts";
 import { isLost, type PairSide, type PairView, peerOf, viewFutureSide } from "../../../cluster/core/guest/pair-view.ts";
 import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts";
 import { type Action, type Observed, planInstanceEnd } from "../../../cluster/core/guest/plan-types.ts";
@@ -200,13 +192,13 @@ const isHandedOver = (context: GuestContext, heir: PairSide): boolean =>
 /** Makes the VirtualMachine name the heir's claims, also in the patch that undoes the adoption. */
 function planVmClaims({ observed, source }: GuestContext, vm: VirtualMachine, heir: PairSide): readonly Action[] {
   const volumes = listExistingVolumes(observed, source, heir);
-  const { spec = {}, metadata } = vm;
+  const { spec = {} } = vm;
   const edited = readEditedSpec(vm);
   const desired = replaceClaims(edited, volumes);
   if (isSameJson(desired, spec)) {
     return [];
   }
-  const undo = parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]);
+  const undo = readUndoPatch(vm);
   const original = replaceClaims(mergeJson(edited, undo), volumes);
   const annotations = {
     [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(desired, original), runStrategy: undo["runStrategy"] }),

@@ -1,6 +1,6 @@
 /** Upkeep of an adopted VirtualMachine, whose own status describes only one of the two replicas. */
 import { locationAnnotations } from "../../../api/requests.ts";
-import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
+import { ORIGINAL_ANNOTATION, readUndoPatch } from "../../../cluster/core/guest/original-spec.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { type Action, patchesVm } from "../../../cluster/core/guest/plan-types.ts";
 import type { VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -9,7 +9,7 @@ import { decideIdleStrategy, restartsAutomatically } from "../../../cluster/core
 import { findAdoptedVm } from "./kubevirt-requests.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../../api/custom-resource.ts";
-import { isJson, isSameJson, type Json, parseJsonObject, readObject } from "../../../lib/json-merge.ts";
+import { isJson, isSameJson, type Json, readObject } from "../../../lib/json-merge.ts";
 import { readResizeRecord } from "../../../cluster/core/guest/resized-spec.ts";
 import type { PairFacts, Outcome, VmFacts } from "../../../cluster/core/operation.ts";
 
@@ -46,9 +46,9 @@ export function planFieldRelease(facts: VmFacts<"observed" | "actions">): Outcom
   if (virtualMachine === undefined || facts.actions.some(patchesVm)) {
     return undefined;
   }
-  const { namespace = "", name, annotations, resourceVersion, managedFields: before = [] } = virtualMachine.metadata;
+  const { namespace = "", name, resourceVersion, managedFields: before = [] } = virtualMachine.metadata;
   // The undo patch has no strategy for a VirtualMachine that was Manual or Halted.
-  const spec = { ...parseJsonObject(annotations?.[ORIGINAL_ANNOTATION]), runStrategy: "Manual" };
+  const spec = { ...readUndoPatch(virtualMachine), runStrategy: "Manual" };
   const undos: readonly Json[] = [{ spec }, { spec: readObject(readResizeRecord(virtualMachine), "undo") }];
   const managedFields = before.map((entry) =>
     entry["manager"] === OPERATOR_FIELD_MANAGER

@@ -10,9 +10,8 @@
  * guest-stops.yaml leaves that deletion to the operator. A Start is removed within milliseconds, so it is also recognized
  * by the VMI that it creates.
  */
-import { parseJsonObject } from "../../../lib/json-merge.ts";
 import type { PairPower } from "../../../api/power.ts";
-import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
+import { readUndoPatch } from "../../../cluster/core/guest/original-spec.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { isVmReplaced } from "../../../cluster/core/guest/replaced-vm.ts";
@@ -81,11 +80,10 @@ function findStopRequest(vm: VirtualMachine, own: PairSide, guest: string): stri
  * A VirtualMachine that was adopted as Halted becomes Halted again whenever its unchanged manifest is applied. During a start its
  * strategy is Once, which `virtctl stop` also turns into Halted.
  */
-const isNewlyHalted = ({ spec, metadata }: VirtualMachine, before: PairPower): boolean =>
-  readRunStrategy(spec) === "Halted" &&
+const isNewlyHalted = (vm: VirtualMachine, before: PairPower): boolean =>
+  readRunStrategy(vm.spec) === "Halted" &&
   before.virtualMachine !== "Halted" &&
-  ((before.state === "Running" && before.since !== undefined) ||
-    restartsAutomatically(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION])));
+  ((before.state === "Running" && before.since !== undefined) || restartsAutomatically(readUndoPatch(vm)));
 
 /** True if a user has started the VirtualMachine. A change from Manual to Always is only a reapplied manifest. */
 function isStarted(vm: VirtualMachine, own: PairSide, { virtualMachine: before }: PairPower): boolean {
