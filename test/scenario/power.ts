@@ -12,7 +12,7 @@ import type { Action, DesiredPair } from "../../src/cluster/core/guest/plan-type
 import type { ClusterObject, ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { encodeDelayedReset } from "../../src/cluster/core/objects/delayed-reset.ts";
 import { readObject, readPath, readText } from "../../src/lib/json-merge.ts";
-import { planVm, planVmCommand, type Vm } from "../lab/kubernetes/kubevirt/vm-plan.ts";
+import { planVm, planVmCommand, strategyOf, type Vm } from "../lab/kubernetes/kubevirt/vm-plan.ts";
 import type { Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import type { SimulatedCluster } from "./cluster.ts";
 
@@ -27,11 +27,11 @@ const read = (cluster: SimulatedCluster, name: ClusterObject["metadata"]): reado
  */
 const newRequests = new WeakSet<object>();
 
-/** Carries out requests, and the strategy of a VirtualMachine whose VMI is a replica. Returns true if a VMI is to be created. */
+/** Carries out requests, the strategy Halted, and any strategy for a VMI that is a replica. True if a VMI is to be created. */
 export function runStateChanges(cluster: SimulatedCluster, { metadata }: ClusterObject): boolean {
   const [vm, vmi] = read(cluster, metadata);
   const isReplica = vmi?.metadata.labels?.[GUEST_LABEL] !== undefined;
-  if (vm.status?.stateChangeRequests === undefined && !isReplica) {
+  if (vm.status?.stateChangeRequests === undefined && !isReplica && strategyOf(vm) !== "Halted") {
     return false;
   }
   if (newRequests.delete(vm) && vmi === undefined) {
