@@ -267,6 +267,9 @@ Managed annotations:
     halted:
       - TEXT
       - On a VirtualMachine that is stopped before it is released from protection.
+    original-strategy:
+      - JSON
+      - On a stopped VirtualMachine whose protection is ending. The run strategy that it gets back if it is started before its release.
     change:
       - JSON
       - On a VirtualMachine. The protection settings that an older console saved for a hardware change.

@@ -16,13 +16,16 @@ async function start(spec: Json, commands: string): Promise<PresetScenario> {
   return scenario;
 }
 
+const listVmiUids = ({ cluster }: PresetScenario): readonly unknown[] =>
+  cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata.uid);
+
 function expectReleased(scenario: PresetScenario, runStrategy: string, phases: readonly string[] = []): void {
   const { cluster } = scenario;
   expect(cluster.listKind("ProtectedVM")).toEqual([]);
   expect(cluster.listKind("VirtualMachineInstance").map((vmi) => readText(vmi, "status", "phase"))).toEqual(phases);
   expect(scenario.readVmSpec()).toMatchObject({ runStrategy });
   expect(scenario.readVmSpec()).not.toHaveProperty("running");
-  expect(JSON.stringify(scenario.readVmSpec())).not.toContain("twinrun.dev");
+  expect(JSON.stringify(cluster.listKind("VirtualMachine"))).not.toContain("twinrun.dev");
 }
 
 test.each<[Json, string]>([
@@ -49,19 +52,49 @@ test("a VM that has not had its first start yet retains its strategy", async () 
 
 test("a VMI that runs without Twinrun is neither halted nor deleted", async () => {
   const scenario = await start(ALWAYS, `${APPLY_STOPPED}; start-late web node-a`);
-  const before = scenario.cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata.uid);
+  const before = listVmiUids(scenario);
   await scenario.play("delete web; wait 15");
   expectReleased(scenario, "Always", ["Running"]);
-  expect(scenario.cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata.uid)).toEqual(before);
+  expect(listVmiUids(scenario)).toEqual(before);
 });
 
-test("a VM that is started just before its release is not halted", async () => {
-  const scenario = await start(ALWAYS, `${STOP}; lag VirtualMachine 3; delete web`);
+/** Deletes the ProtectedVM, and returns as soon as the undo patch ends in Halted. */
+async function startUntilHalt(spec: Json, commands: string): Promise<PresetScenario> {
+  const scenario = await start(spec, `${commands}; delete web`);
   const isHaltStored = (): boolean => JSON.stringify(scenario.cluster.listKind("VirtualMachine")).includes("Halted");
   for (let seconds = 0; seconds < 60 && !isHaltStored(); seconds += 1) {
     await scenario.play("wait 1");
   }
   expect(isHaltStored()).toBe(true);
-  await scenario.play("twinrun start web; wait 60");
+  return scenario;
+}
+
+test.each([ALWAYS, { runStrategy: "RerunOnFailure" }])(
+  "a VM that is started just before its release gets %j back",
+  async (spec) => {
+    const scenario = await startUntilHalt(spec, `${STOP}; lag VirtualMachine 3`);
+    await scenario.play("twinrun start web; wait 30");
+    expectReleased(scenario, spec.runStrategy, ["Running"]);
+  },
+);
+
+test("such a VM gets the deprecated field running back, which excludes a strategy", async () => {
+  const scenario = await startUntilHalt({ runStrategy: null, running: true }, `${STOP}; lag VirtualMachine 3`);
+  await scenario.play("twinrun start web; wait 30");
+  expect(scenario.listProtectedVms()).toEqual([]);
+  expect(scenario.readVmSpec()).toMatchObject({ running: true });
+  expect(scenario.readVmSpec()).not.toHaveProperty("runStrategy");
+});
+
+test("such a VM keeps running as Manual if an earlier operator has not stored its strategy", async () => {
+  const scenario = await startUntilHalt(ALWAYS, `${STOP}; lag VirtualMachine 3`);
+  await scenario.play('edit vm shop/web {"metadata":{"annotations":{"twinrun.dev/original-strategy":null}}}');
+  await scenario.play("twinrun start web; wait 30");
   expectReleased(scenario, "Manual", ["Running"]);
+});
+
+test("a VM that has never run boots if it is started just before its release", async () => {
+  const scenario = await startUntilHalt(ALWAYS, APPLY_STOPPED);
+  await scenario.play("twinrun start web; wait 15");
+  expectReleased(scenario, "Always", ["Running"]);
 });

@@ -21,6 +21,7 @@ import {
   asText,
   asObject,
 } from "../../../lib/json-merge.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { type AdoptedSpec, DEFERRED_ANNOTATION, deferEdit, readEditedSpec } from "../guest/deferred-edit.ts";
 import type { GuestSource } from "../guest/guest-source.ts";
@@ -40,6 +41,8 @@ import type { VmSpec } from "../../../api/kube-types.ts";
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
 /** Marks a VirtualMachine that is stopped before it is released; see `planHalt`. */
 const HALTED_ANNOTATION = "twinrun.dev/halted";
+/** On a stopped VirtualMachine: the fields of the undo patch that `planStoppedRelease` has replaced by Halted. */
+const STRATEGY_ANNOTATION = "twinrun.dev/original-strategy";
 const SETTLE_MS = 3_000;
 
 /** True for a VMI that was created from the user's original template, without Twinrun's annotations. */
@@ -276,18 +279,29 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
   return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
-function patchUndoStrategy(virtualMachine: VirtualMachine, runStrategy: string): Action {
-  const undo = JSON.stringify({ ...omitRunning(readUndoPatch(virtualMachine)), runStrategy });
-  return patchVirtualMachine(virtualMachine, { metadata: { annotations: { [ORIGINAL_ANNOTATION]: undo } } });
+function patchUndo(virtualMachine: VirtualMachine, undo: Json, strategy: string | null): Action {
+  const annotations = { [ORIGINAL_ANNOTATION]: JSON.stringify(undo), [STRATEGY_ANNOTATION]: strategy };
+  return patchVirtualMachine(virtualMachine, { metadata: { annotations } });
 }
 
 /** Makes the undo patch of a stopped VM end in Halted, because its original strategy would boot it. Undefined once done. */
-export const planStoppedRelease = (virtualMachine: VirtualMachine): Action | undefined =>
-  autoStarts(readUndoPatch(virtualMachine)) ? patchUndoStrategy(virtualMachine, "Halted") : undefined;
+export function planStoppedRelease(virtualMachine: VirtualMachine): Action | undefined {
+  const undo = readUndoPatch(virtualMachine);
+  const strategy = JSON.stringify({ running: undo["running"], runStrategy: undo["runStrategy"] });
+  return autoStarts(undo) ? patchUndo(virtualMachine, { ...omitRunning(undo), runStrategy: "Halted" }, strategy) : undefined;
+}
 
 /** Takes {@link planStoppedRelease} back for a VM that was started since, because Halted would stop it. Undefined once done. */
 export const planRunningRelease = (virtualMachine: VirtualMachine): Action | undefined =>
-  readUndoPatch(virtualMachine)["runStrategy"] === "Halted" ? patchUndoStrategy(virtualMachine, "Manual") : undefined;
+  readUndoPatch(virtualMachine)["runStrategy"] === "Halted"
+    ? patchUndo(virtualMachine, buildRunningUndo(virtualMachine), null)
+    : undefined;
+
+/** Returns the undo patch with the strategy that Halted has replaced in it, or else with Manual. */
+function buildRunningUndo(virtualMachine: VirtualMachine): Json {
+  const { running, runStrategy = "Manual" } = parseJsonObject(virtualMachine.metadata.annotations?.[STRATEGY_ANNOTATION]);
+  return { ...readUndoPatch(virtualMachine), ...omitUndefined({ running }), runStrategy };
+}
 
 /** True once {@link planHalt} has begun. */
 export const isMarkedForHalt = ({ virtualMachine }: Observed<"virtualMachine">): boolean =>
@@ -337,6 +351,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
                 [RESIZED_ANNOTATION]: null,
                 [DEFERRED_ANNOTATION]: null,
                 [HALTED_ANNOTATION]: null,
+                [STRATEGY_ANNOTATION]: null,
                 [locationAnnotations.node]: null,
                 [locationAnnotations.instance]: null,
               },

@@ -386,7 +386,7 @@ function planWithoutShutdown(
 
 function planReleaseAsRunning(view: PairView, vm: VirtualMachine | undefined): DeletionStep {
   const patch = vm && planRunningRelease(vm);
-  return patch === undefined ? planPairDeletion(view) : remove([patch], "the VirtualMachine is released as Manual");
+  return patch === undefined ? planPairDeletion(view) : remove([patch], "the VirtualMachine gets its run strategy back");
 }
 
 /** Keeps the VirtualMachine from booting, and removes the ended VMI of its disk check. Undefined once both are done. */
@@ -464,9 +464,10 @@ function planRelease(view: PairView, own: PairSide): DeletionStep {
 }
 
 /** Ends a VMI that no engine ever attached to: it is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
-function planUnstarted({ guest }: Observed, view: PairView, { vmi }: PairSide, vm: VirtualMachine): DeletionStep {
-  const [end] = planManagedEnd(vmi, guest, "it was never started, and is paused");
-  return remove([planNoRestart(vm) ?? end ?? deletePair(view)], "deleting the objects created so far");
+function planUnstarted(observed: Observed, view: PairView, { vmi }: PairSide, vm: VirtualMachine): DeletionStep {
+  const [end] = planManagedEnd(vmi, observed.guest, "it was never started, and is paused");
+  const undo = isStoppedBySpec(observed) ? undefined : planRunningRelease(vm);
+  return remove([planNoRestart(vm) ?? undo ?? end ?? deletePair(view)], "deleting the objects created so far");
 }
 
 const hasFailedBack = ({ previous }: Observed<"previous">): boolean =>
