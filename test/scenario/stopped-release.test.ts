@@ -98,3 +98,19 @@ test("a VM that has never run boots if it is started just before its release", a
   await scenario.play("twinrun start web; wait 15");
   expectReleased(scenario, "Always", ["Running"]);
 });
+
+test("a VMI that starts without Twinrun just before the release keeps running", async () => {
+  const scenario = await startUntilHalt(ALWAYS, APPLY_STOPPED);
+  await scenario.play("start-late web node-a");
+  const before = listVmiUids(scenario);
+  await scenario.play("wait 15");
+  expectReleased(scenario, "Always", ["Running"]);
+  expect(listVmiUids(scenario)).toEqual(before);
+});
+
+test("a running VM is not stopped by its Halted manifest, if that is applied again during the release", async () => {
+  const scenario = await start({}, `${APPLY}; wait 25; delete web; wait 1`);
+  scenario.edit("VirtualMachine", { runStrategy: "Halted" });
+  await scenario.play("wait 15");
+  expectReleased(scenario, "Manual", ["Running"]);
+});

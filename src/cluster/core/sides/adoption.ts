@@ -288,7 +288,9 @@ function patchUndo(virtualMachine: VirtualMachine, undo: Json, strategy: string 
 export function planStoppedRelease(virtualMachine: VirtualMachine): Action | undefined {
   const undo = readUndoPatch(virtualMachine);
   const strategy = JSON.stringify({ running: undo["running"], runStrategy: undo["runStrategy"] });
-  return autoStarts(undo) ? patchUndo(virtualMachine, { ...omitRunning(undo), runStrategy: "Halted" }, strategy) : undefined;
+  return autoStarts(undo)
+    ? patchUndo(virtualMachine, { ...omitRunning(undo), runStrategy: "Halted" }, strategy)
+    : undefined;
 }
 
 /** Takes {@link planStoppedRelease} back for a VM that was started since, because Halted would stop it. Undefined once done. */
@@ -299,7 +301,9 @@ export const planRunningRelease = (virtualMachine: VirtualMachine): Action | und
 
 /** Returns the undo patch with the strategy that Halted has replaced in it, or else with Manual. */
 function buildRunningUndo(virtualMachine: VirtualMachine): Json {
-  const { running, runStrategy = "Manual" } = parseJsonObject(virtualMachine.metadata.annotations?.[STRATEGY_ANNOTATION]);
+  const { running, runStrategy = "Manual" } = parseJsonObject(
+    virtualMachine.metadata.annotations?.[STRATEGY_ANNOTATION],
+  );
   return { ...readUndoPatch(virtualMachine), ...omitUndefined({ running }), runStrategy };
 }
 
@@ -338,7 +342,10 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
   }
   const { metadata } = virtualMachine;
   const original = metadata.annotations?.[ORIGINAL_ANNOTATION];
-  const spec = dropTwinrunKeys(readUndoPatch(virtualMachine));
+  const instance = vmis.find(
+    (vmi) => vmi.metadata.name === metadata.name && vmi.metadata.namespace === metadata.namespace,
+  );
+  const spec = dropTwinrunKeys(decideUndo(virtualMachine, instance, guest));
   const own: readonly Action[] =
     original === undefined
       ? []
@@ -359,10 +366,24 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
             spec,
           }),
         ];
-  const instance = vmis.find(
-    (vmi) => vmi.metadata.name === metadata.name && vmi.metadata.namespace === metadata.namespace,
-  );
   return [...own, ...(instance === undefined ? [] : stripGuestMetadata(instance, guest))];
+}
+
+/**
+ * Returns the undo patch, changed if it would leave a running VM Halted without a reason. The owner may have applied a manifest with
+ * Halted again, or started the VM without Twinrun after {@link planStoppedRelease}. A replica's VMI is no proof of such a start: it
+ * may be paused, with no engine left to resume it.
+ */
+function decideUndo(virtualMachine: VirtualMachine, vmi: Vmi | undefined, guest: string): Json {
+  const undo = readUndoPatch(virtualMachine);
+  if (vmi === undefined || !mayHaveGuest(vmi) || isTerminating(vmi) || isMarkedForHalt({ virtualMachine })) {
+    return undo;
+  }
+  const isHalted =
+    undo["runStrategy"] === undefined
+      ? virtualMachine.spec?.runStrategy === "Halted"
+      : undo["runStrategy"] === "Halted" && isUnmanagedVmi(vmi, guest);
+  return isHalted ? buildRunningUndo(virtualMachine) : undo;
 }
 
 /** Drops Twinrun's keys from the undo patch. Users control its annotation, but the operator applies it with its own permissions. */

@@ -386,7 +386,9 @@ function planWithoutShutdown(
 
 function planReleaseAsRunning(view: PairView, vm: VirtualMachine | undefined): DeletionStep {
   const patch = vm && planRunningRelease(vm);
-  return patch === undefined ? planPairDeletion(view) : remove([patch], "the VirtualMachine gets its run strategy back");
+  return patch === undefined
+    ? planPairDeletion(view)
+    : remove([patch], "the VirtualMachine gets its run strategy back");
 }
 
 /** Keeps the VirtualMachine from booting, and removes the ended VMI of its disk check. Undefined once both are done. */
