@@ -56,6 +56,17 @@ test("a VMI that runs without Twinrun is neither halted nor deleted", async () =
   await scenario.play("delete web; wait 15");
   expectReleased(scenario, "Always", ["Running"]);
   expect(listVmiUids(scenario)).toEqual(before);
+  expect(scenario.lines.join("\n")).not.toContain("released as Halted");
+});
+
+test("a VM is not released before its replica has reported the stop", async () => {
+  const scenario = await start(
+    ALWAYS,
+    `${APPLY}; wait 25; mute node-a; twinrun stop web force; wait 5; delete web; wait 10`,
+  );
+  expect(scenario.readCondition("Ready")?.["message"]).toMatch(/^waiting for the VM to stop(?! or)/);
+  await scenario.play("unmute node-a; wait 25");
+  expectReleased(scenario, "Halted");
 });
 
 /** Deletes the ProtectedVM, and returns as soon as the undo patch ends in Halted. */

@@ -18,6 +18,7 @@ test.each<[string, Partial<UplinkSources>, boolean]>([
   ["configured uplinks that work", { configured: [UP, "lo"] }, false],
   ["one of two configured uplinks down", { configured: [UP, DOWN] }, true],
   ["a configured interface that is missing", { configured: ["missing0"] }, true],
+  ["a path whose state is unknown", { derived: [[["lo"]]] }, false],
   ["one working path of two", { derived: [[["missing0"], ["lo"]]] }, false],
   ["a path that lacks one of its interfaces", { derived: [[["lo", "missing0"]]] }, true],
   ["one of two derived uplinks down", { derived: [[["lo"]], [["missing0"]]] }, true],

@@ -1,5 +1,7 @@
 /** What permits an override, or the removal of a lost server. test/scenario/lost-server.test.ts runs it with the operator. */
 import { describe, expect, test } from "@jest/globals";
+import { CHECK_VOLUMES_ANNOTATION } from "../../api/volume-check-request.ts";
+import { STATE_CLAIM_LABEL } from "../../cluster/core/objects/persistent-state.ts";
 import { NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { known } from "../../lib/known.ts";
@@ -23,7 +25,7 @@ const runState = (reason: string, ...others: readonly Json[]): Json => ({
 const CONTENT = { state: "Consistent", time: ago(600), volumes: [] };
 
 /** Each object is a merge patch. Without any, node-a is lost, after it ran web alone, and node-b has an older copy. */
-type Changes = Partial<Record<"lost" | "survivor" | "status" | "notes" | "store" | "facts", Json>> & {
+type Changes = Partial<Record<"lost" | "survivor" | "annotations" | "status" | "notes" | "store" | "facts", Json>> & {
   readonly content?: Json | null;
   /** The VM has a former volume on node-a, but no replica. */
   readonly hasLeft?: boolean;
@@ -53,7 +55,7 @@ function buildFacts(changes: Changes): ServerFacts {
     mergeJson({ node: "node-b", content: CONTENT }, { content }),
   ];
   const vm = {
-    metadata: { namespace: "shop", name: "web", uid: "web" },
+    metadata: { namespace: "shop", name: "web", uid: "web", annotations: changes.annotations },
     spec: {},
     status: mergeJson({ guest: "guest", replicas, ...runState("Down") }, status),
   };
@@ -82,8 +84,7 @@ const buildAgent = (nodeName: string, status: string): Json => ({
   status: ready(status),
 });
 
-function plan(changes: Changes): ServerRecoveryPlan {
-  const facts = buildFacts(changes);
+function plan(changes: Changes, facts = buildFacts(changes)): ServerRecoveryPlan {
   const volume = { apiVersion: "v1", kind: "PersistentVolume", metadata: { name: "pv" } };
   const removable = facts.vms.map((vm): ServerVolume => ({
     vm,
@@ -217,6 +218,10 @@ test.each<[string, Changes, number]>([
   expect([consent.soleNode, overridden.length]).toEqual(["node-b", count]);
 });
 
+test("a plan needs no report on the loss", () => {
+  expect(plan({ facts: { loss: undefined } }).consent.soleNode).toBeUndefined();
+});
+
 test("a pair store that does not wait is not overridden", () => {
   const { consent, overridden } = plan({ ...STOPPED, store: { standing: "Sole" } });
   expect([consent.soleNode, overridden]).toEqual([undefined, []]);
@@ -228,6 +233,7 @@ const failedAgo = (seconds: number, status = "Unknown"): Json => ({
 
 test.each<[string, Changes]>([
   ["node-a is Ready", { facts: failedAgo(100, "True") }],
+  ["not known to be down: if it has just failed, wait a minute", { facts: failedAgo(100, "True") }],
   ["the agent on node-a still reports", { lost: { reportedAt: ago(75) } }],
   ["still connected to the pair store on node-b", { store: { isPeerConnected: true } }],
   ["still connected to the replica of shop/web", { survivor: { links: [{ alive: false }, { alive: true }] } }],
@@ -258,6 +264,19 @@ describe("before the confirmation the user reads", () => {
   const OVERRIDE = "OVERRIDE starts it from that copy, and all later writes are LOST.";
   const UNLESS = "Unless the quorum lets it start there, an";
   const RESTORE = "kubectl twinrun restore web 7 -n shop returns to that afterwards.";
+  const pin = { matchExpressions: [{ key: "kubernetes.io/hostname", operator: "In", values: ["node-a"] }] };
+  /** The replica on node-a has a local volume, whose deletion needs a check of the other copy. */
+  const WITH_VOLUME = {
+    claims: [
+      {
+        metadata: { namespace: "shop", name: "tpm", labels: { [STATE_CLAIM_LABEL]: "node-a" } },
+        spec: { volumeName: "pv" },
+      },
+    ],
+    volumes: [{ metadata: { name: "pv" }, spec: { nodeAffinity: { required: { nodeSelectorTerms: [pin] } } } }],
+  };
+  const annotations = { [CHECK_VOLUMES_ANNOTATION]: JSON.stringify({ node: "node-b", at: ago(1) }) };
+  const CHECKED = { ...STOPPED, annotations, facts: WITH_VOLUME };
 
   test.each<[string, Changes]>([
     ["runs on node-b.", RUNS],
@@ -272,7 +291,13 @@ describe("before the confirmation the user reads", () => {
     [`is down. It runs on node-b once the quorum agrees. ${COPY}`, { content: { hasAllCommits: true } }],
     [
       `is stopped, and stays so. ${COPY} Whether node-a has later writes is Unknown: they would be LOST.`,
-      { ...STOPPED, store: {} },
+      { ...CHECKED, store: {} },
+    ],
+    ["is stopped, and stays so. Its copy on node-b is checked before anything is deleted.", CHECKED],
+    [`is stopped, and stays so. ${COPY}`, STOPPED],
+    [
+      `is down. It runs on node-b once the quorum agrees. ${COPY}`,
+      { content: { hasAllCommits: true }, annotations, facts: WITH_VOLUME },
     ],
     [`is down. ${COPY} ${UNLESS} ${OVERRIDE}`, { status: vault(600) }],
     [
@@ -285,8 +310,9 @@ describe("before the confirmation the user reads", () => {
       { status: vault(900), content: { time: null } },
     ],
   ])("that the VM %s (%#)", (line, changes) => {
-    const result = plan(changes);
-    expect(result.needs.map((need) => explainNeed(buildFacts(changes), result, need))).toEqual([`shop/web ${line}`]);
+    const facts = buildFacts(changes);
+    const result = plan(changes, facts);
+    expect(result.needs.map((need) => explainNeed(facts, result, need))).toEqual([`shop/web ${line}`]);
   });
 
   test.each<[Changes, readonly string[]]>([
@@ -315,6 +341,17 @@ describe("before the confirmation the user reads", () => {
   ])("the state of the quorum (%#)", (changes, parts) => {
     const lines = ["The control plane responds.", ...parts];
     expect(plan(changes).explains).toEqual(lines.map((part) => expect.stringContaining(part)));
+  });
+
+  test("which other control plane nodes have failed", () => {
+    const labels = { "node-role.kubernetes.io/control-plane": "" };
+    const nodes = Object.entries({ "node-a": "Unknown", "node-b": "True", "node-c": "False" }).map(
+      ([name, status]) => ({
+        metadata: { name, labels },
+        status: ready(status),
+      }),
+    );
+    expect(plan({ facts: { nodes } }).explains[0]).toBe("The control plane responds, but does not work on node-c.");
   });
 
   const RISKS = ["may also lack some earlier writes", "If node-a still runs a VM, the result is SPLIT BRAIN"];
