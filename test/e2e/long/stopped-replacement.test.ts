@@ -43,7 +43,11 @@ describeOnCluster(import.meta.filename)("with a stopped VM,", () => {
       expect(await step()).toContain(`checking the remaining volumes of ${tenantNamespace}/${name}`);
       await waitUntil("the server is being removed", async () => (await step()).includes("removing node-a"));
       log("the check has passed");
-      expect(await kubectl(platform, "get", "vmi", "-n", tenantNamespace, "--output=name")).toBe("");
+      // The check ends with its QEMU. KubeVirt removes the ended VMI afterwards.
+      const listPhases = (): Promise<string> =>
+        kubectl(platform, "get", "vmi", "-n", tenantNamespace, "--output=jsonpath={.items[*].status.phase}");
+      expect(await listPhases()).toMatch(/^(|Succeeded|Failed)$/);
+      await waitUntil("the VMI of the check is removed", async () => (await listPhases()) === "");
       const { status } = await platform.waitForProtectedVm(name, (vm) => vm.status?.power?.phase === "Stopped");
       expect(status?.term).toBe(1);
     },
