@@ -269,7 +269,7 @@ Managed annotations:
       - On a VirtualMachine that is stopped before it is released from protection.
     original-strategy:
       - JSON
-      - On a stopped VirtualMachine whose protection is ending. The run strategy that it gets back if it is started before its release.
+      - On a stopped VirtualMachine whose protection is ending. The run strategy that it gets back if it is started meanwhile.
     change:
       - JSON
       - On a VirtualMachine. The protection settings that an older console saved for a hardware change.
