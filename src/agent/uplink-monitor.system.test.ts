@@ -67,3 +67,9 @@ test("configured uplinks replace the derived ones, and each change of them or of
     ["degraded", { configured: [one, two], derived: [] }],
   ]);
 });
+
+test("a VM is cut off if its only uplink was removed from this host", () => {
+  const { setHealth } = start(["missing0"]);
+  jest.advanceTimersByTime(1_000);
+  expect(setHealth.mock.calls).toEqual([["down", { configured: ["missing0"], derived: [] }]]);
+});

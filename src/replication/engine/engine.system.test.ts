@@ -10,10 +10,12 @@ import { QuorumSelector, type SelectorConnection } from "../quorum/client/quorum
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import type { FoundGuest } from "../core/assignment.ts";
 import type { QuorumRecord } from "../core/quorum-record.ts";
+import type { DiskFault } from "./disks/disk-faults.ts";
 import { GenerationStore } from "./disks/generation-store.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import type { Engine } from "./engine.ts";
 import { AttachedGuest } from "./guest/attached-guest.ts";
+import { DiskHealth } from "./guest/disk-health.ts";
 import { Links, type LinksOptions } from "./session/links.ts";
 import { SideMachine } from "./side-machine.ts";
 
@@ -169,4 +171,10 @@ test("the loss of an uplink counts for the last link too, although an outdated u
   expect(loseLink("one")).toBe(true);
   engine.receiveAgentMessage(health);
   expect(loseLink("two")).toBe(true);
+});
+
+test("an uplink that works does not hide a failed disk", () => {
+  engine.receiveAgentMessage({ tag: "health", isImpaired: false, sources: { configured: ["lo"], derived: [] } });
+  jest.spyOn(DiskHealth.prototype, "listFailed").mockReturnValue([{} as DiskFault]);
+  expect(loseLink("one")).toBe(true);
 });
