@@ -321,6 +321,10 @@ export function buildPairOfWeb(moment: Moment): readonly FakeObject[] {
   });
   const metadata = { name: "web-0a1b2c3d", namespace: "twinrun" };
   const sides = [report("node-b", "primary"), report("node-c", "standby")];
+  const replicas = sides.map(({ node }, index) => ({
+    node,
+    links: [{ name: "replication-1", host: `198.51.100.${12 + index}` }],
+  }));
   const eventOf = (kind: string, { name, namespace }: typeof metadata, note: string): FakeObject =>
     withPatch(buildEvent(moment, "Normal", kind, note), {
       metadata: { namespace },
@@ -329,7 +333,7 @@ export function buildPairOfWeb(moment: Moment): readonly FakeObject[] {
   return [
     withPatch(
       { apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", metadata },
-      { spec: { sides: [{ node: "node-b" }, { node: "node-c" }] }, status: { sides } },
+      { spec: { sides: replicas }, status: { sides } },
     ),
     eventOf("GuestPair", metadata, "both sides are connected"),
     eventOf("VirtualMachineInstance", { name: "web-node-c", namespace: "twinrun-guests" }, "the instance has started"),
