@@ -4,7 +4,7 @@ import { hasGoneBack } from "../../../replication/core/generation.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
 import { listLatestReports, type PairLike } from "../objects/pair-summary.ts";
 import { hasDispute } from "../objects/switchover-preconditions.ts";
-import type { PairView } from "./pair-view.ts";
+import type { PairSide, PairView } from "./pair-view.ts";
 import { readRecordedTerm } from "../objects/guest-notes.ts";
 
 /** An agent of 0.2.0 reports a conflict only as a condition, and the CRD of that release drops the field. */
@@ -46,11 +46,16 @@ export const isConflictOnBothSides = ({ sides }: PairView): boolean =>
     ({ report, isUnresponsive }) => !isUnresponsive && report !== undefined && readConflict(report) !== undefined,
   );
 
+type GenerationConflict = { readonly reason: "GenerationConflict"; readonly message: string };
+
 /** The last report of a lost node counts until an override begins a later term, because its volumes may be the newer ones. */
 export function findGenerationConflict({
   sides,
   term,
-}: PairView): { readonly reason: "GenerationConflict"; readonly message: string } | undefined {
+}: {
+  readonly sides: readonly PairSide[];
+  readonly term: number;
+}): GenerationConflict | undefined {
   const messages = sides.flatMap(({ report, isUnresponsive }) => {
     const isRelevant = report !== undefined && (!isUnresponsive || report.term >= term);
     return (isRelevant ? readConflict(report) : undefined) ?? [];
@@ -58,6 +63,20 @@ export function findGenerationConflict({
   return messages.length === 0
     ? undefined
     : { reason: "GenerationConflict", message: [...new Set(messages)].join(". Also, ") };
+}
+
+/** Finds a conflict that needs a user. That excludes a lost record that an override has replaced, until its replica has read that. */
+export function findOpenConflict({ sides, term }: PairView): GenerationConflict | undefined {
+  const isReplaced = ({ report: lost }: PairSide): boolean =>
+    lost?.conditions.some(({ reason }) => reason === "RecordLost") === true &&
+    sides.some(
+      ({ report, isUnresponsive }) =>
+        !isUnresponsive &&
+        report?.override !== undefined &&
+        report.override.term > lost.term &&
+        readConflict(report) === undefined,
+    );
+  return findGenerationConflict({ term, sides: sides.filter((side) => !isReplaced(side)) });
 }
 
 const isPairReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => report?.role === "released");

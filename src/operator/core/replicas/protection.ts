@@ -9,7 +9,7 @@ import type { VmFacts, Outcome, VmPass } from "../../../cluster/core/operation.t
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { planPairTeardown } from "../../../cluster/core/sides/rebound-volume.ts";
-import { findGenerationConflict } from "../../../cluster/core/guest/replica-conflict.ts";
+import { findOpenConflict } from "../../../cluster/core/guest/replica-conflict.ts";
 import { findIdentityConflict } from "../restore/restore.ts";
 import { findUnlistedOwner } from "../restore/outdated-objects.ts";
 import { adviseNewerReplica } from "../../../cluster/core/sides/replica-choice.ts";
@@ -43,7 +43,7 @@ function planPaired(context: GuestContext, view: PairView, protect: VmPass["prot
   }
   // A VM in conflict keeps its standby, because it may be the right one.
   const plan = protect(context, view);
-  const conflict = findGenerationConflict(view);
+  const conflict = findOpenConflict(view);
   const stalled =
     findIdentityConflict(context.observed) ??
     findUnlistedOwner(view) ??
