@@ -1,16 +1,31 @@
 /** The rules that select the copy from which a restore boots, on variations of an adopted VM that has failed over to node-b. */
 import { expect, test } from "@jest/globals";
+import type { GuestNotes } from "../../src/api/notes-schema.ts";
+import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
+import { RETIRED_VOLUMES_MAX, type RetiredNote } from "../../src/api/retired-volumes.ts";
 import { type PairView, viewPair } from "../../src/cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../src/cluster/core/guest/plan-types.ts";
 import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
+import { planLauncherPods } from "../../src/cluster/core/pair/launcher-pods.ts";
 import type { GuestContext } from "../../src/cluster/core/pair/pair-spec.ts";
-import { mayBeBackedUpCopy } from "../../src/cluster/core/sides/override-loser.ts";
+import {
+  findOverrideLoser,
+  findRestoredCopy,
+  hasUnrecordedBackup,
+  mayBeBackedUpCopy,
+} from "../../src/cluster/core/sides/override-loser.ts";
 import { findAnyContext } from "../../src/cluster/core/sides/pinned-context.ts";
-import { findRestoredBootBlocker } from "../../src/cluster/core/sides/restored-peer.ts";
+import { findHeldSide, findRestoredBootBlocker } from "../../src/cluster/core/sides/restored-peer.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, parseJsonObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planSummary, readSummary } from "../../src/operator/core/restore/replica-summary.ts";
-import { findDatalessClaim, findUnrestoredObject } from "../../src/operator/core/restore/restored-claims.ts";
+import { planRestore } from "../../src/operator/core/restore/restore.ts";
+import {
+  findDatalessClaim,
+  findUnrestoredObject,
+  listRestoredUids,
+} from "../../src/operator/core/restore/restored-claims.ts";
+import { planRetirement, retireRestoredOrigin } from "../../src/operator/core/retirement/retired-notes.ts";
 import { OperatorScenario } from "./scenario.ts";
 
 const scenario = new OperatorScenario();
@@ -220,4 +235,261 @@ test.each<[string, Json | null, Json | null, boolean]>([
 test("an outdated replica on the claims that the VM wrote to does not have the backup's data", () => {
   const confirmed = confirm(outdated, { restoredClaims: Object.values(view.notes.claims?.["node-a"] ?? {}) });
   expect(mayBeBackedUpCopy(context, confirmed, confirmed.sides[0])).toBe(false);
+});
+
+const BLOCK = { spec: { volumeMode: "Block" } };
+const LOST = { status: { phase: "Lost" } };
+const PENDING = { status: { phase: "Pending" } };
+const ORIGINAL_UID = present(view.notes.claims?.["node-a"]?.["system"], "a recorded claim");
+const ORIGINAL = { metadata: { uid: ORIGINAL_UID } };
+
+/** Restores a VM whose replica on node-a has a second disk, on the claim web-data. */
+function restoreTwoDisks(systemPatch: Json, dataPatch: Json): GuestContext {
+  const restored = restore({}, systemPatch);
+  const system = present(observed.findClaim({ namespace: "shop", name: "web-disk" }), "a claim");
+  const data = change(change(system, { metadata: { name: "web-data", uid: "new web-data" } }), dataPatch);
+  const findClaim: Observed["findClaim"] = (name) =>
+    name.name === "web-data" ? data : restored.observed.findClaim(name);
+  const volumes = ["disk", "data"].map((name) => ({
+    name: name === "disk" ? "system" : name,
+    persistentVolumeClaim: { claimName: `web-${name}` },
+  }));
+  const disks = volumes.map(({ name }) => ({ name, disk: {} }));
+  const source = change(restored.source, { spec: { volumes, domain: { devices: { disks } } } });
+  return { ...restored, source, observed: { ...restored.observed, findClaim } };
+}
+
+const BOTH_CLAIMS = ["new web-disk", "new web-data"];
+
+test.each<[string, Json, Json, string[], "is checked" | "is held" | "is not checked"]>([
+  ["two file system volumes", {}, {}, BOTH_CLAIMS, "is checked"],
+  ["a Block and a file system volume", BLOCK, {}, BOTH_CLAIMS, "is checked"],
+  ["two Block volumes", BLOCK, BLOCK, BOTH_CLAIMS, "is held"],
+  ["a Block volume, and a file system volume without data", BLOCK, {}, ["new web-disk"], "is held"],
+  ["two Block volumes without data", BLOCK, BLOCK, [], "is not checked"],
+  ["a file system volume and a lost one", {}, LOST, BOTH_CLAIMS, "is not checked"],
+])("an unselected replica with %s", (_, system, data, restoredClaims, expected) => {
+  const [restored, confirmed] = [
+    restoreTwoDisks(system, data),
+    { ...confirm({}, { restoredClaims }), isInSync: false },
+  ];
+  const held = { "is checked": "node-b", "is held": "node-a", "is not checked": undefined };
+  expect(hasUnrecordedBackup(restored, confirmed, confirmed.sides[0])).toBe(expected === "is held");
+  expect(findRestoredBootBlocker(restored, confirmed) !== undefined).toBe(expected === "is checked");
+  expect(findHeldSide(restored, confirmed)?.node).toBe(held[expected]);
+});
+
+const older = withGeneration({ term: 1 });
+const accepting = { ...older, isRetired: null };
+const released = { released: { node: "node-a", term: 4 } };
+
+/** A loser keeps its volumes and gets new ones. The engine of a released copy, or of a standby, lets them be overwritten. */
+test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "standby"]>([
+  ["is older than the backup's owner", {}, older, {}, "released copy"],
+  ["is as new as the backup's owner", {}, withGeneration({ term: 2 }), {}, "loser"],
+  ["is older, but was never restored", {}, older, null, "loser"],
+  ["is older, but the backup's owner was not confirmed", {}, older, { restored: null }, "loser"],
+  ["is older, but lost a later override", {}, older, { restored: { at: "earlier" } }, "loser"],
+  ["is older, but on the claim that the VM wrote to", ORIGINAL, older, {}, "loser"],
+  ["accepts the primary", {}, { isRetired: null }, {}, "standby"],
+  ["is on a Block volume that its node calls older", BLOCK, older, {}, "loser"],
+  ["is on a Block volume and accepts the primary", BLOCK, accepting, {}, "loser"],
+  ["is on a Block volume and has not reported", BLOCK, null, {}, "loser"],
+  ["is on a Block volume that was released", BLOCK, accepting, released, "standby"],
+  ["is on a Block volume from after the restore", BLOCK, accepting, { restoredClaims: ["other"] }, "standby"],
+  ["has not reported on the claim that the VM wrote to", ORIGINAL, null, null, "loser"],
+  [
+    "has emptied the claim that the VM wrote to",
+    ORIGINAL,
+    { isRetired: null, content: { volumes: [{ state: "Empty" }] } },
+    null,
+    "standby",
+  ],
+])("the fate of an unselected replica that %s", (_, claim, report, note, expected) => {
+  const [restored, confirmed] = [restore({}, claim), { ...confirm(report, note), isInSync: false }];
+  expect(findOverrideLoser(restored, confirmed)?.node).toBe(expected === "loser" ? "node-a" : undefined);
+  expect(findRestoredCopy(restored, confirmed)?.node).toBe(expected === "released copy" ? "node-a" : undefined);
+});
+
+test.each<[string, Partial<PairView>, number | undefined, boolean]>([
+  ["that has never been in sync", {}, undefined, true],
+  ["that was last in sync before the override", {}, 3, true],
+  ["that was in sync in the override's term", {}, 4, false],
+  ["that is in sync", { isInSync: true }, 3, false],
+  ["of a VM without an override", { sides: view.sides }, 1, false],
+])("whether a silent replica %s is a loser", (_, changes, inSyncTerm, isLoser) => {
+  const silent = { ...confirm(null), isInSync: false, notes: { ...view.notes, inSyncTerm }, ...changes };
+  expect(findOverrideLoser(context, silent)?.node).toBe(isLoser ? "node-a" : undefined);
+});
+
+test("a released replica holds no side back", () => {
+  expect(findHeldSide(restore({}, {}), { ...confirm(older, released), isInSync: false })).toBeUndefined();
+});
+
+test.each<[string, GuestNotes["launcherPods"], Json]>([
+  ["gets no pod", {}, {}],
+  ["keeps its last pod", { "node-a": ["last"] }, { "node-a": ["last"] }],
+])("a held side %s, although its VMI runs", (_, launcherPods, expected) => {
+  const [unnoted, running] = [{ ...view, notes: { ...view.notes, launcherPods } }, view.notes.launcherPods];
+  expect(planLauncherPods(unnoted, observed.nowMs)).toEqual(running);
+  expect(planLauncherPods(unnoted, observed.nowMs, view.sides[0])).toEqual({
+    ...expected,
+    "node-b": running?.["node-b"],
+  });
+});
+
+test("neither a missing VMI nor a foreign one gives a side a pod", () => {
+  const foreign = change(view.sides[1], { vmi: { metadata: { annotations: null } } });
+  const sides = [{ ...view.sides[0], vmi: undefined }, foreign] as const;
+  expect(planLauncherPods({ ...view, sides, notes: { ...view.notes, launcherPods: {} } }, observed.nowMs)).toEqual({});
+});
+
+const STANDBY_UID = `new system-${view.sides[1].suffix}`;
+
+test.each<[string, Json, boolean]>([
+  ["that is bound", {}, true],
+  ["that waits for its snapshot", { ...PENDING, spec: { dataSource: { name: "snapshot" } } }, true],
+  ["without a source", PENDING, false],
+  ["that is lost", LOST, false],
+])("whether a claim %s counts as restored", (_, claim, counts) => {
+  expect(listRestoredUids(restore({}, claim), view)).toEqual(counts ? ["new web-disk", STANDBY_UID] : [STANDBY_UID]);
+});
+
+test.each<[string, Json | null, Partial<PairView>, RetiredNote["reason"]]>([
+  ["is still being restored", {}, {}, "Diverged"],
+  ["is still being restored, and the VM is not in sync", {}, { isInSync: false }, "Diverged"],
+  ["came without data", { restoredClaims: [] }, {}, "Replaced"],
+  ["came without data, and the VM is not in sync", { restoredClaims: [] }, { isInSync: false }, "Replaced"],
+  ["came without data, and the VM does not run", { restoredClaims: [] }, { primary: undefined }, "Diverged"],
+  ["lost an override without a restore", { restoredClaims: null }, {}, "Replaced"],
+  ["has seen no override", null, {}, "Replaced"],
+])("the verdict on a pending claim that %s", (_, note, changes, reason) => {
+  const confirmed = confirm({}, note);
+  const leaving = { ...confirmed, primary: confirmed.sides[1], ...changes };
+  const { notes } = planRetirement({
+    context: restore({}, PENDING),
+    view: leaving,
+    notes: {},
+    move: { moved: leaving.sides[0] },
+  });
+  expect(notes?.retired).toMatchObject([{ uid: "new web-disk", reason }]);
+});
+
+const originNote: RetiredNote = {
+  claim: "web-disk",
+  namespace: "shop",
+  uid: ORIGINAL_UID,
+  disk: "system",
+  node: "node-a",
+  replica: "web",
+  since: new Date(observed.nowMs).toISOString(),
+  isOrigin: true,
+  reason: "Diverged",
+};
+const otherNote = { ...originNote, claim: "other", uid: "other", replica: "web-other" };
+const displacedOrigin = { node: "node-a", vmi: "web", uids: [ORIGINAL_UID] };
+
+function displace(retired?: RetiredNote[]): PairView {
+  return { ...view, notes: { ...view.notes, retired, override: { otherVolumesOn: "node-b", displacedOrigin } } };
+}
+
+test.each<[string, RetiredNote[] | undefined, RetiredNote[]]>([
+  ["no notes", undefined, []],
+  ["the notes of its former uid and of another replica", [originNote, otherNote], [otherNote]],
+  [
+    "the most notes",
+    Array.from({ length: RETIRED_VOLUMES_MAX }, () => otherNote),
+    Array.from({ length: RETIRED_VOLUMES_MAX - 1 }, () => otherNote),
+  ],
+])("a restored origin is retired again, if the GuestPair has %s", (_, retired, others) => {
+  expect(retireRestoredOrigin(restore({}, {}), displace(retired))).toEqual({
+    retired: [{ ...originNote, uid: "new web-disk" }, ...others],
+    override: { otherVolumesOn: "node-b", displacedOrigin: { ...displacedOrigin, uids: ["new web-disk"] } },
+  });
+});
+
+test("an origin is retired again if only one of its claims was restored", () => {
+  const { retired } = retireRestoredOrigin(restoreTwoDisks(ORIGINAL, {}), displace()) ?? {};
+  expect(retired?.map(({ uid }) => uid)).toEqual([ORIGINAL_UID, "new web-data"]);
+});
+
+test.each<[string, Json, PairView]>([
+  ["that is not displaced", {}, view],
+  ["that still has its claims", ORIGINAL, displace()],
+  ["whose claim is lost", LOST, displace()],
+])("an origin %s is not retired again", (_, claim, pairView) => {
+  expect(retireRestoredOrigin(restore({}, claim), pairView)).toBeUndefined();
+});
+
+type Confirmation = { readonly node?: string; readonly metadata?: Json; readonly notes?: Partial<GuestNotes> };
+
+/** Plans a restore whose GuestPair has no reports yet. `node` is the one that a user has confirmed. */
+function planConfirmed({ node, metadata = {}, notes }: Confirmation): {
+  actions: string[];
+  override: GuestNotes["override"];
+} {
+  const restored = restore({}, {});
+  const request = node && encodeOverrideRequest({ who: "admin", node, why: "restore", at: AT, isCertain: true });
+  const annotations = { [requestAnnotations.forceOwner]: request ?? null };
+  const protectedVm = change(change(restored.observed.protectedVm, { metadata: { uid: "restored", annotations } }), {
+    metadata,
+  });
+  const { virtualMachine } = restored.source;
+  const pair = change(view.pair, { status: null });
+  const stopped = { ...restored.observed, protectedVm, virtualMachine, pair, vmis: [], findVmi: () => undefined };
+  const unreported = viewPair(stopped, pair);
+  let override: GuestNotes["override"];
+  const outcome = planRestore({
+    observed: stopped,
+    view: { ...unreported, notes: { ...unreported.notes, ...notes } },
+    updatePair: (_, updated) => {
+      override = updated.notes.override;
+      return [];
+    },
+  });
+  return { actions: present(outcome?.actions, "a plan").map(({ tag }) => tag), override };
+}
+
+const rebuilt = { isPending: true } as const;
+const laterOwner = { owner: { node: "node-a", term: 3 } };
+const firstBasis = { at: "earlier", term: 2, isRebuilt: true } as const;
+
+test.each<[string, Confirmation, Json | undefined]>([
+  ["the backup's owner", { node: "node-b" }, { term: 2 }],
+  ["the other replica", { node: "node-a" }, undefined],
+  ["the owner of a rebuilt GuestPair", { node: "node-b", notes: rebuilt }, { term: 2, isRebuilt: true }],
+  ["that owner again", { node: "node-b", notes: { override: { restored: firstBasis } } }, { term: 2, isRebuilt: true }],
+  ["the backup's owner, although the GuestPair has a later one", { node: "node-b", notes: laterOwner }, { term: 2 }],
+  ["the later owner of a GuestPair that has outlived the backup", { node: "node-a", notes: laterOwner }, undefined],
+  [
+    "the GuestPair's owner, without a summary",
+    { node: "node-a", metadata: withoutSummary, notes: laterOwner },
+    { term: 3 },
+  ],
+  [
+    "the first node, without any owner",
+    { node: "node-a", metadata: withoutSummary, notes: { owner: undefined } },
+    { term: 1 },
+  ],
+])("the proof that the peer is older, after a confirmation of %s", (_, confirmation, basis) => {
+  const { override } = planConfirmed(confirmation);
+  expect(override?.restored).toEqual(basis && { at: AT, ...basis });
+  expect(override).toMatchObject({ otherVolumesOn: confirmation.node, restoredClaims: ["new web-disk", STANDBY_UID] });
+});
+
+test("a restore records nothing before it is confirmed, and forgets nothing afterwards", () => {
+  const override = { restored: firstBasis, restoredClaims: ["earlier"] };
+  expect(planConfirmed({}).override).toBeUndefined();
+  expect(planConfirmed({ notes: { override } }).override).toEqual(override);
+});
+
+test.each<[string, Json, Partial<GuestNotes>, boolean]>([
+  ["that was rebuilt", {}, rebuilt, true],
+  ["that was rebuilt from a summary that is gone", withoutSummary, rebuilt, true],
+  ["that was rebuilt for a VM that has never run", {}, { ...rebuilt, owner: undefined }, true],
+  ["that was backed up", {}, {}, false],
+  ["that was backed up while it was pending", withoutSummary, { ...rebuilt, owner: undefined }, false],
+])("whether a cancelled restore deletes a GuestPair %s", (_, metadata, notes, isDeleted) => {
+  const { actions } = planConfirmed({ metadata: { ...metadata, deletionTimestamp: AT }, notes });
+  expect(actions).toEqual([isDeleted ? "deleteObject" : "removeFinalizer"]);
 });
