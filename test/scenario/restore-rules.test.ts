@@ -204,16 +204,19 @@ test("the boot does not wait before an engine has reported the confirmation", ()
   expect(findRestoredBootBlocker(restore({}, {}), { ...confirm({}), sides: view.sides })).toBeUndefined();
 });
 
+function restoreWithTpm(claimPatch: Json): GuestContext {
+  const restored = restore({}, claimPatch);
+  const source = change(restored.source, { spec: { domain: { devices: { tpm: { persistent: true } } } } });
+  const state = { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { name: "state", uid: "state" } };
+  return { ...restored, source, observed: { ...restored.observed, listStateClaims: () => [state] } };
+}
+
 test.each([
   ["a file system volume", {}, true],
   ["a Block volume", { spec: { volumeMode: "Block" } }, false],
   ["a lost claim", { status: { phase: "Lost" } }, false],
 ])("whether the boot waits for a replica with a TPM and %s", (_, claim, waits) => {
-  const restored = restore({}, claim);
-  const source = change(restored.source, { spec: { domain: { devices: { tpm: { persistent: true } } } } });
-  const state = { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { name: "state", uid: "state" } };
-  const withTpm = { ...restored, source, observed: { ...restored.observed, listStateClaims: () => [state] } };
-  expect(findRestoredBootBlocker(withTpm, confirm({})) !== undefined).toBe(waits);
+  expect(findRestoredBootBlocker(restoreWithTpm(claim), confirm({})) !== undefined).toBe(waits);
 });
 
 const outdated = withGeneration({}, "Empty");
@@ -277,6 +280,11 @@ test.each<[string, Json, Json, string[], "is checked" | "is held" | "is not chec
   expect(hasUnrecordedBackup(restored, confirmed, confirmed.sides[0])).toBe(expected === "is held");
   expect(findRestoredBootBlocker(restored, confirmed) !== undefined).toBe(expected === "is checked");
   expect(findHeldSide(restored, confirmed)?.node).toBe(held[expected]);
+});
+
+test("a replica on a Block volume is held, although its firmware state was restored to a file system", () => {
+  const confirmed = { ...confirm({}, { restoredClaims: ["new web-disk", "state"] }), isInSync: false };
+  expect(findHeldSide(restoreWithTpm(BLOCK), confirmed)?.node).toBe("node-a");
 });
 
 const older = withGeneration({ term: 1 });
@@ -372,6 +380,19 @@ test.each<[string, Json | null, Partial<PairView>, RetiredNote["reason"]]>([
     notes: {},
     move: { moved: leaving.sides[0] },
   });
+  expect(notes?.retired).toMatchObject([{ uid: "new web-disk", reason }]);
+});
+
+test.each([
+  ["in sync", true, "Replaced"],
+  ["not in sync", false, "Diverged"],
+])("the verdict on a bound claim that was not restored, and is %s", (_, isInSync, reason) => {
+  const confirmed = confirm({}, { restoredClaims: [] });
+  const [leaving, move] = [
+    { ...confirmed, primary: confirmed.sides[1], term: 4, isInSync },
+    { moved: confirmed.sides[0] },
+  ];
+  const { notes } = planRetirement({ context: restore({}, {}), view: leaving, notes: {}, move });
   expect(notes?.retired).toMatchObject([{ uid: "new web-disk", reason }]);
 });
 
@@ -475,6 +496,13 @@ test.each<[string, Confirmation, Json | undefined]>([
   const { override } = planConfirmed(confirmation);
   expect(override?.restored).toEqual(basis && { at: AT, ...basis });
   expect(override).toMatchObject({ otherVolumesOn: confirmation.node, restoredClaims: ["new web-disk", STANDBY_UID] });
+});
+
+test("the restored claims are recorded even if the backup has no record of its claims", () => {
+  expect(planConfirmed({ node: "node-b", notes: { claims: undefined } }).override).toEqual({
+    restored: { at: AT, term: 2 },
+    restoredClaims: ["new web-disk", STANDBY_UID],
+  });
 });
 
 test("a restore records nothing before it is confirmed, and forgets nothing afterwards", () => {

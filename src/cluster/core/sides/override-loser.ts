@@ -32,6 +32,7 @@ function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): 
   const restored = view.notes.override?.restored;
   if (
     restored === undefined ||
+    // Stryker disable next-line OptionalChaining: only an override leaves a side unselected
     restored.at !== findLastOverride(view)?.at ||
     hasUnrecordedBackup(context, view, side)
   ) {
@@ -61,7 +62,7 @@ function listRestoredClaims(context: GuestContext, view: PairView, side: PairSid
   const restored = view.notes.override?.restoredClaims;
   return restored === undefined || hasRecordedClaim(context, view, side)
     ? []
-    : listWritableClaims(context, side).filter(({ uid }) => uid !== undefined && restored.includes(uid));
+    : listWritableClaims(context, side).filter(({ uid }) => restored.some((each) => each === uid));
 }
 
 /**
