@@ -271,7 +271,8 @@ test.each<[string, Json, Json, string[], "is checked" | "is held" | "is not chec
   ["a Block volume, and a file system volume without data", BLOCK, {}, ["new web-disk"], "is held"],
   ["two Block volumes without data", BLOCK, BLOCK, [], "is not checked"],
   ["a file system volume and a lost one", {}, LOST, BOTH_CLAIMS, "is not checked"],
-])("an unselected replica with %s", (_, system, data, restoredClaims, expected) => {
+])("an unselected replica with %s", (...row) => {
+  const [, system, data, restoredClaims, expected] = row;
   const [restored, confirmed] = [
     restoreTwoDisks(system, data),
     { ...confirm({}, { restoredClaims }), isInSync: false },
@@ -313,7 +314,8 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
     null,
     "standby",
   ],
-])("the fate of an unselected replica that %s", (_, claim, report, note, expected) => {
+])("the fate of an unselected replica that %s", (...row) => {
+  const [, claim, report, note, expected] = row;
   const [restored, confirmed] = [restore({}, claim), { ...confirm(report, note), isInSync: false }];
   expect(findOverrideLoser(restored, confirmed)?.node).toBe(expected === "loser" ? "node-a" : undefined);
   expect(findRestoredCopy(restored, confirmed)?.node).toBe(expected === "released copy" ? "node-a" : undefined);
@@ -450,8 +452,9 @@ function planConfirmed({ node, metadata = {}, notes }: Confirmation): {
   override: GuestNotes["override"];
 } {
   const restored = restore({}, {});
-  const request = node && encodeOverrideRequest({ who: "admin", node, why: "restore", at: AT, isCertain: true });
-  const annotations = { [requestAnnotations.forceOwner]: request ?? null };
+  const request =
+    node === undefined ? null : encodeOverrideRequest({ who: "admin", node, why: "restore", at: AT, isCertain: true });
+  const annotations = { [requestAnnotations.forceOwner]: request };
   const protectedVm = change(change(restored.observed.protectedVm, { metadata: { uid: "restored", annotations } }), {
     metadata,
   });
