@@ -13,7 +13,7 @@ const blame = (...names: readonly string[]): object => textWith("VMI shop/web", 
 
 function planSide(context: object, fields: object): object {
   const side = { node: "node-a", state: {}, vmiName: { namespace: "shop", name: "web" }, ...fields };
-  const view = { sides: [], faults: [], notes: {}, pair: { metadata: {}, spec: {} } };
+  const view = { sides: [side], faults: [], notes: {}, pair: { metadata: {}, spec: { roles: { primary: "node-a" } } } };
   return planSideInstance(context as GuestContext, view as unknown as PairView, side as unknown as PairSide);
 }
 
