@@ -47,7 +47,9 @@ describeOnCluster(import.meta.filename)("unprotecting a stopped VM", () => {
       const { mtimeMs } = statSync(disk);
       log(await run("unprotect"));
       await waitUntil("no VMI is left", async () => (await list("vmi")).length === 0);
-      expect(await list("pvc")).toHaveLength(1);
+      // The command ends when the copy's deletion has begun. Kubernetes removes its claim afterwards.
+      await waitUntil("the copy is removed", async () => (await list("pvc")).length < 2);
+      expect(await list("pvc")).toEqual([`persistentvolumeclaim/${name}-disk`]);
       expect(statSync(disk).mtimeMs).toBe(mtimeMs);
     },
     2 * faultMsMax,
