@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --cgroupns=host --shm-size=8g
       # The labs use loop devices, and overlay mounts, which do not work on the container's own overlay.
       volumes: ["/dev:/dev", "/lib/modules:/lib/modules:ro", "/tmp"]

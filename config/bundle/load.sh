@@ -47,6 +47,8 @@ load_images() {
 
 install_programs() {
   local home=$prefix/lib/kubectl-twinrun name
+  [[ $(PATH=$PATH:/sbin ldconfig --print-cache) == *libatomic.so.1* ]] ||
+    fail "the images are loaded, but the plugin's Node.js needs libatomic: run apt-get install libatomic1, and then this again"
   rm -rf "$home"
   mkdir -p "$home" "$prefix/bin"
   tar --extract --gzip --file "$(awk '$2 ~ /^kubectl-twinrun-/ { print $2 }' SHA256SUMS)" --directory "$home"

@@ -98,7 +98,7 @@ spec:
     Protects virtual machines of KubeVirt with Twinrun, shows how they are, moves them between their two nodes, imports and
     exports them, and checks whether a cluster has what Twinrun needs.
   caveats: |
-    On macOS, Node 24.15 or newer must be on the PATH.
+    On macOS, Node 26.15 or newer must be on the PATH.
     Start with: kubectl twinrun doctor
   platforms:
 END

@@ -2,7 +2,7 @@
 # Installs and builds the dependencies of a make target. If they are up to date, it takes about a second.
 #
 # usage: setup.sh NEED...      in any order. A need is a group of list_members below, a Debian package of `requirements`, or a step:
-#   modules        node_modules from package-lock.json, with Node 24 (node_modules/.bin/node)
+#   modules        node_modules from package-lock.json, with Node 26 (node_modules/.bin/node)
 #   shim           the preload shim, build/twinrun-shim.so
 #   pages          the web console, build/console
 #   busybox_guest  the small guest image
@@ -67,7 +67,10 @@ list_members() {
     host-tools) echo modules shim git iproute2 nftables procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
-    modules) has_modules || echo npm nodejs ;;
+    modules)
+      has_modules || echo npm nodejs
+      [ "$(uname)" != Linux ] || echo libatomic1
+      ;;
     shim) echo gcc libc6-dev ;;
     pages) echo modules ;;
     stryker) echo modules npm ;;
@@ -86,6 +89,7 @@ requirements=(
   "/etc/ssl/certs/ca-certificates.crt ca-certificates"
   "npm npm"
   "node nodejs"
+  "/usr/lib/*/libatomic.so.1|/usr/lib*/libatomic.so.1 libatomic1"
   "gcc gcc"
   "/usr/include/stdio.h libc6-dev"
   "git git"
@@ -301,7 +305,7 @@ hash_file() {
 hash_modules() { hash_file package-lock.json; }
 
 # Install scripts are unnecessary, because native code comes prebuilt. --loglevel=error hides the warning of an older npm that
-# the packages require Node 24, which is installed with them.
+# the packages require Node 26, which is installed with them.
 install_locked() {
   run_logged "$1" npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
 }
@@ -316,15 +320,15 @@ setup_modules() {
   fi
   report "installing node_modules from package-lock.json (npm ci)"
   install_locked npm-ci
-  # npm 9 (Debian 12) unpacks the package with Node 24 but makes no link to it.
+  # npm 9 (Debian 12) unpacks the package with Node 26 but makes no link to it.
   if [ ! -e "$node" ] && compgen -G "node_modules/node-linux-*/bin/node" >/dev/null; then
     (cd node_modules/.bin && ln -s ../node-linux-*/bin/node node)
   fi
   # package.json has Node only for Linux.
   [ -e "$node" ] || ln -sf "$(node -p process.execPath)" "$node"
   case $("$node" --version) in
-    v24.1[5-9].* | v24.[2-9][0-9].*) ;;
-    *) fail "Node is $("$node" --version): put Node 24 (24.15 or later) on the PATH, then run make again" ;;
+    v26.1[5-9].* | v26.[2-9][0-9].*) ;;
+    *) fail "Node is $("$node" --version): put Node 26 (26.15 or later) on the PATH, then run make again" ;;
   esac
   hash_modules >"$modules_stamp"
 }

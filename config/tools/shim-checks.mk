@@ -11,7 +11,7 @@ lint-c:
 	@$(CLANG_FORMAT) --style=file:config/tools/clang-format.yaml --dry-run --Werror $(C_FILES)
 	@# Without optimization, which would remove some faults before the analyzer sees them. Fuzz targets leak on purpose.
 	@for file in $(filter-out $(FUZZ)/% %.h,$(C_FILES)); do \
-	  gcc -S -o - -fanalyzer -Wall -Wextra -Wshadow -Wconversion -Wno-sign-conversion -Wvla -Wformat=2 -Werror $$file \
+	  gcc -std=gnu2x -S -o - -fanalyzer -Wall -Wextra -Wshadow -Wconversion -Wno-sign-conversion -Wvla -Wformat=2 -Werror $$file \
 	    >/dev/null || exit; \
 	done
 
@@ -19,7 +19,7 @@ format-c:
 	@$(CLANG_FORMAT) --style=file:config/tools/clang-format.yaml -i $(C_FILES)
 
 SANITIZED := build/sanitized
-SANITIZED_GCC := gcc -g -O1 -fPIC -fno-omit-frame-pointer -Wall -Wextra -Wno-unused-parameter -I$(SHIM) -I$(FUZZ) \
+SANITIZED_GCC := gcc -std=gnu2x -g -O1 -fPIC -fno-omit-frame-pointer -Wall -Wextra -Wno-unused-parameter -I$(SHIM) -I$(FUZZ) \
   -fsanitize=address,undefined,bounds-strict,float-cast-overflow -fno-sanitize-recover=all
 SANITIZED_OBJECTS := $(patsubst $(SHIM)/%.c,$(SANITIZED)/%.o,$(wildcard $(SHIM)/*.c))
 

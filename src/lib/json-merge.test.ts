@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { diffJson, hasJson, isSameJson, type Json, mergeJson, readObjects, readText } from "./json-merge.ts";
 
 /** Without null, which a merge patch cannot express. */
@@ -17,8 +17,8 @@ const object = fc.dictionary(fc.constantFrom("a", "b", "c"), value.any, {
 }) as fc.Arbitrary<Json>;
 
 describe("merge patches", () => {
-  test("the difference leads from one object to the other, and back", () => {
-    fc.assert(
+  test("the difference leads from one object to the other, and back", async () => {
+    await fc.assert(
       fc.property(object, object, (one, other) => {
         expect(mergeJson(one, diffJson(one, other))).toEqual(other);
         expect(mergeJson(other, diffJson(other, one))).toEqual(one);
@@ -27,8 +27,8 @@ describe("merge patches", () => {
     );
   });
 
-  test("an object has all that was merged into it", () => {
-    fc.assert(
+  test("an object has all that was merged into it", async () => {
+    await fc.assert(
       fc.property(object, object, (one, other) => {
         expect(hasJson(mergeJson(one, other), other)).toBe(true);
       }),

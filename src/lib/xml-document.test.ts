@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../test/fixtures/messages.ts";
 import { findChild, parseXml, readAttribute, XmlEdits, XmlFailure } from "./xml-document.ts";
 
@@ -39,7 +39,7 @@ describe("reading", () => {
     expect(() => parseXml("<a>\n  <b></c>\n</a>")).toThrow("line 2, column 6");
   });
 
-  test("garbage throws only XmlFailure", () => {
+  test("garbage throws only XmlFailure", async () => {
     const fragment = fc.constantFrom(
       "<",
       ">",
@@ -57,7 +57,7 @@ describe("reading", () => {
       "-->",
       "<a b='c'/>",
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fragment, { maxLength: 30 }), (fragments) => {
         try {
           parseXml(fragments.join(""));

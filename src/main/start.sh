@@ -1,5 +1,5 @@
 #!/bin/sh
-# Launcher for the programs in this folder: `start.sh agent --config FILE` runs agent.ts with Node 24. In the npm package it runs
+# Launcher for the programs in this folder: `start.sh agent --config FILE` runs agent.ts with Node 26. In the npm package it runs
 # the JavaScript that package.ts compiled.
 #
 # It prefers the Node that npm installed for Twinrun, and falls back to a recent enough Node on the PATH.
@@ -11,7 +11,7 @@ root=$(cd "$(dirname "$0")/../.." && pwd -P)
 is_new_enough() {
   [ -x "$1" ] && "$1" -e '
     const [major, minor] = process.versions.node.split(".").map(Number);
-    process.exit(major === 24 ? Number(minor < 15) : Number(major < 24));' 2>/dev/null
+    process.exit(major === 26 ? Number(minor < 15) : Number(major < 26));' 2>/dev/null
 }
 
 # Node is inside a checkout, but next to an installed package. Some npm versions unpack the binary without linking it.
@@ -31,7 +31,7 @@ find_node() {
 
 node=$(find_node)
 if [ "$node" = "" ]; then
-  echo "twinrun: Node 24.15 or later was not found: run npm ci --ignore-scripts in $root, or put a newer node on the PATH" >&2
+  echo "twinrun: Node 26.15 or later was not found: run npm ci --ignore-scripts in $root, or put a newer node on the PATH" >&2
   exit 1
 fi
 file=$root/src/main/$program.ts

@@ -25,6 +25,7 @@ import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import { collectOutput } from "../lab/command-output.ts";
 import { cachePath, lockFile } from "../lab/images.ts";
+import { withSystemLibraries } from "../lab/kubernetes/images.ts";
 
 export type Release = {
   /** The tag of its images. */
@@ -107,7 +108,7 @@ async function provideRelease(name: string, log: Log, fill: (tree: string) => vo
     provideModules(tree);
     linkCache(cache);
     const buildScript = join(tree, "test/lab/kubernetes/images.ts");
-    const child = spawn(process.execPath, [buildScript], { env: { ...process.env, TWINRUN_CACHE: cache } });
+    const child = spawn(process.execPath, [buildScript], { env: { ...withSystemLibraries, TWINRUN_CACHE: cache } });
     const built = (await collectOutput(child, ["node", buildScript], "here")).trim().split("\n");
     // The etcd is that of this machine, whatever the release.
     const images = built.filter((path) => basename(path).startsWith("twinrun-"));

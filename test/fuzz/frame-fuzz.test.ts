@@ -3,7 +3,7 @@
  * than the frame limit. The corpus is a table instead of files, so that each row can describe its defect.
  */
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Names, textWith } from "../fixtures/messages.ts";
 import { Failure } from "../../src/lib/failure.ts";
 import { FrameDecoder } from "../../src/replication/core/frame-decoder.ts";
@@ -250,8 +250,8 @@ function findFailure(chunks: readonly Uint8Array[]): Failure<{ code: string }> |
 }
 
 describe("random bytes", () => {
-  test("never throw anything but a Failure", () => {
-    fc.assert(
+  test("never throw anything but a Failure", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 16, maxLength: 300 }), fc.integer({ min: 1, max: 99 }), (bytes, size) => {
         findFailure(cutChunks(bytes, [size]));
       }),
@@ -259,7 +259,7 @@ describe("random bytes", () => {
     );
   });
 
-  test("behind a good header never throw anything but a Failure", () => {
+  test("behind a good header never throw anything but a Failure", async () => {
     const header = fc.record({ flags: fc.nat(1), epoch: fc.nat(2) });
     const property = fc.property(
       fc.integer({ min: 1, max: 13 }),
@@ -269,10 +269,10 @@ describe("random bytes", () => {
         findFailure([frame(type, [body], head)]);
       },
     );
-    fc.assert(property, { numRuns: 5000 });
+    await fc.assert(property, { numRuns: 5000 });
   });
 
-  test("in a good frame never throw anything but a Failure", () => {
+  test("in a good frame never throw anything but a Failure", async () => {
     const changes = fc.array(fc.tuple(fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true }), fc.nat(255)), {
       minLength: 1,
       maxLength: 6,
@@ -284,16 +284,16 @@ describe("random bytes", () => {
       }
       findFailure(cutChunks(bytes, [bytes.length, 13]));
     });
-    fc.assert(property, { numRuns: 3000 });
+    await fc.assert(property, { numRuns: 3000 });
   });
 
-  test("never make the decoder reserve more than one frame may have", () => {
+  test("never make the decoder reserve more than one frame may have", async () => {
     const length = fc.oneof(fc.nat(2 ** 32 - 1), fc.nat(70 * MIB));
     const property = fc.property(fc.integer({ min: 1, max: 13 }), length, fc.nat(1), (type, length, epoch) => {
       const before = process.memoryUsage().arrayBuffers;
       findFailure([frame(type, [], { length, epoch })]);
       expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(65 * MIB);
     });
-    fc.assert(property, { numRuns: 500 });
+    await fc.assert(property, { numRuns: 500 });
   });
 });

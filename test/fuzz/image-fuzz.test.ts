@@ -1,6 +1,6 @@
 /** Fuzz tests of the image parsers: malicious input is promptly accepted or rejected with an ImageFailure. */
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ImageFailure } from "../../src/transfer/core/image-failure.ts";
 import { parseImageHeader } from "../../src/transfer/core/image-header.ts";
 import { assertReport, parseContentBytes } from "../../src/transfer/core/image-report.ts";
@@ -37,8 +37,8 @@ const anyHead = fc
     return new Uint8Array(head);
   });
 
-test("image headers", () => {
-  fc.assert(
+test("image headers", async () => {
+  await fc.assert(
     fc.property(anyHead, fc.maxSafeNat(), (head, fileBytes) => {
       expectFailureOrNothing(() => parseImageHeader({ name: "disk", head, tail: head.subarray(-512), fileBytes }));
     }),
@@ -46,9 +46,9 @@ test("image headers", () => {
   );
 });
 
-test("mutated tar headers", () => {
+test("mutated tar headers", async () => {
   const changes = fc.array(fc.tuple(fc.nat(511), fc.nat(255)), { maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), fc.maxSafeNat(), changes, fc.boolean(), (name, bytes, changed, fixesChecksum) => {
       const block = Buffer.from(encodeTarHeader(name, bytes, 0));
       for (const [at, value] of changed) {
@@ -77,11 +77,11 @@ test("mutated tar headers", () => {
   );
 });
 
-test("OVFs, cut and mixed", () => {
+test("OVFs, cut and mixed", async () => {
   const disks = [{ file: "a.vmdk", fileBytes: 1, virtualBytes: 512 }];
   const good = encodeOvf({ name: "a", cores: 1, memoryBytes: 2 ** 20, isEfi: true, networks: ["b"], disks });
   const place = fc.nat(good.length);
-  fc.assert(
+  await fc.assert(
     fc.property(place, place, fc.string(), (from, to, inserted) => {
       expectFailureOrNothing(() => parseOvf(good.slice(0, from) + inserted + good.slice(to)));
     }),
@@ -97,8 +97,8 @@ test("an OVF nested deeply is read or refused, and does not exhaust the stack", 
   }
 });
 
-test("manifests, pax headers and qemu-img output", () => {
-  fc.assert(
+test("manifests, pax headers and qemu-img output", async () => {
+  await fc.assert(
     fc.property(fc.string(), fc.json(), fc.nat(), (text, json, bytes) => {
       const output: unknown = JSON.parse(json);
       expectFailureOrNothing(() => parseManifest(text));

@@ -1,6 +1,6 @@
 /** Fuzz tests of the code that reads a VM's frames: it accepts any bytes, and what it stores and sends is limited. */
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { AddressAnnouncer } from "../../src/replication/engine/network/address-announcer.ts";
 import { encodeAddressAnnouncement } from "../../src/replication/engine/network/address-frames.ts";
 import { ConnectionReset } from "../../src/replication/engine/network/connection-reset.ts";
@@ -41,8 +41,8 @@ const anyHints = fc.array(fc.string({ unit: fc.constantFrom("0", "a", "?"), maxL
   maxLength: 3,
 });
 
-test("announcements come only from the unicast MAC addresses that the VM has used", () => {
-  fc.assert(
+test("announcements come only from the unicast MAC addresses that the VM has used", async () => {
+  await fc.assert(
     fc.property(anyFrames, (frames) => {
       const hints = new HintSet(8, () => undefined);
       const announced: Buffer[] = [];
@@ -67,8 +67,8 @@ test("announcements come only from the unicast MAC addresses that the VM has use
   );
 });
 
-test("each frame causes at most one reset, and the probes end", () => {
-  fc.assert(
+test("each frame causes at most one reset, and the probes end", async () => {
+  await fc.assert(
     fc.property(anyFrames, anyHints, (frames, others) => {
       let sentCount = 0;
       const connections = [...[IPV4, IPV6].map((ip) => `${ip}${ip}00500050`), ...others];

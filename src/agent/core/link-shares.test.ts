@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { LinkCapacity } from "../../replication/core/assignment.ts";
 import { hasShareChanged, type LinkDemand, planLinkShares, shareLinks, type SharingGuest } from "./link-shares.ts";
 
@@ -66,8 +66,8 @@ const someDemands = fc
   .array(fc.oneof(fc.double({ min: 0, max: 300, noNaN: true }), fc.constant(Infinity)), { minLength: 1, maxLength: 12 })
   .map((desired) => desired.map((bytesPerSecond, index) => demand(`guest-${index}`, bytesPerSecond)));
 
-test("for any demands: an idle guest is not throttled, none starves, and the shares exactly fill the link", () => {
-  fc.assert(
+test("for any demands: an idle guest is not throttled, none starves, and the shares exactly fill the link", async () => {
+  await fc.assert(
     fc.property(someDemands, (demands) => {
       const limits = shareLinks(demands, link());
       const equalShare = 100 / demands.length;

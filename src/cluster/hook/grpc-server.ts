@@ -62,7 +62,7 @@ export class GrpcServer {
         // virt-launcher causes this after every call.
         this.#log.debug({ error }, "a client connection failed");
       })
-      .on("stream", (stream, headers) => {
+      .on("stream", (stream: ServerHttp2Stream, headers) => {
         // The client has gone away. Its request has changed nothing here.
         stream.on("error", (error) => {
           this.#log.debug({ error }, "a call failed");

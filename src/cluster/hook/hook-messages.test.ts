@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   decodeOnDefineDomainParams,
@@ -49,15 +49,15 @@ describe("decoding", () => {
     expect(() => decodeOnDefineDomainParams(bytes)).toThrow(failureWith(message));
   });
 
-  test("messages round-trip, and garbage causes only a MessageFailure", () => {
+  test("messages round-trip, and garbage causes only a MessageFailure", async () => {
     const filled = fc.string({ minLength: 1, unit: "grapheme" });
-    fc.assert(
+    await fc.assert(
       fc.property(filled, (text) => {
         const bytes = Buffer.concat([encodeDomainResponse(text), vmi]);
         expect(decodeOnDefineDomainParams(bytes).domainXml).toBe(text);
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
           decodeOnDefineDomainParams(Buffer.from(bytes));

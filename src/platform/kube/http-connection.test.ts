@@ -204,7 +204,7 @@ describe("with a proxy in the environment", () => {
       const socks = createTcpServer((socket) => {
         let step = 0;
         socket.on("error", () => undefined);
-        socket.on("data", (data) => {
+        socket.on("data", (data: Buffer) => {
           step += 1;
           if (step === 1) {
             socket.write(Buffer.of(5, 0));

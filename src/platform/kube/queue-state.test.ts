@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { QueueState } from "./queue-state.ts";
 
 const backoff = { firstMs: 100, maxMs: 1_000 };
@@ -69,13 +69,13 @@ describe("the queue", () => {
     expect(queue.take(1_000)).toBeUndefined();
   });
 
-  test("never gives a key to two workers, and processes every added key", () => {
+  test("never gives a key to two workers, and processes every added key", async () => {
     const move = fc.oneof(
       fc.record({ tag: fc.constant("add" as const), key: fc.constantFrom("a", "b", "c"), afterMs: fc.nat(50) }),
       fc.record({ tag: fc.constant("take" as const) }),
       fc.record({ tag: fc.constant("finish" as const), isFailed: fc.boolean() }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(move, { maxLength: 60 }), (moves) => {
         const queue = new QueueState(backoff);
         const active = new Set<string>();

@@ -31,7 +31,7 @@ export function openWebSocket(
   const request = `GET ${path}`;
   const url = resolvePath(server, path);
   url.protocol = server.protocol === "https:" ? "wss:" : "ws:";
-  url.search = new URLSearchParams(query).toString();
+  url.search = new URLSearchParams([...query]).toString();
   return new Promise((resolve, reject) => {
     if (signal?.aborted === true) {
       reject(aborted(request));

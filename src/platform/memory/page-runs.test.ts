@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { PageRuns, PageSet, subtract, union } from "./page-runs.ts";
 
 const PAGES = 300;
@@ -49,8 +49,8 @@ describe("PageRuns", () => {
     }).toThrow(/page 11 .* page 12/);
   });
 
-  test("union and subtract are those of sets, coalesced", () => {
-    fc.assert(
+  test("union and subtract are those of sets, coalesced", async () => {
+    await fc.assert(
       fc.property(anyPages, anyPages, (a, b) => {
         const target = new PageRuns(1);
         union(runsOf(a), runsOf(b), target);
@@ -66,8 +66,8 @@ describe("PageRuns", () => {
 });
 
 describe("PageSet", () => {
-  test("adds, deletes and lists as a set of numbers does", () => {
-    fc.assert(
+  test("adds, deletes and lists as a set of numbers does", async () => {
+    await fc.assert(
       fc.property(anyPages, anyPages, anyPages, fc.constantFrom(1, 7, 1000), (...[pagesA, pagesB, pagesC, apart]) => {
         const [a, b, c] = [pagesA, pagesB, pagesC].map((pages) => pages.map((page) => page * apart)) as [
           number[],
@@ -91,8 +91,8 @@ describe("PageSet", () => {
     );
   });
 
-  test("is walked in portions without missing or repeating a page", () => {
-    fc.assert(
+  test("is walked in portions without missing or repeating a page", async () => {
+    await fc.assert(
       fc.property(anyPages, fc.integer({ min: 1, max: 40 }), (pages, limit) => {
         const set = new PageSet(PAGES);
         set.add(runsOf(pages));

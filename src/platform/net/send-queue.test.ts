@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SendQueue } from "./send-queue.ts";
 
 const KIB = 1024;
@@ -45,13 +45,13 @@ test("onSent comes only after the last byte of its group was written, also for a
   expect(sent).toEqual(["first", "empty", "second"]);
 });
 
-test("each group is sent once and contiguously, in order within its priority", () => {
+test("each group is sent once and contiguously, in order within its priority", async () => {
   const group = fc.record({
     urgent: fc.boolean(),
     takeAfter: fc.nat(3),
     sizes: fc.array(fc.nat(400), { maxLength: 4 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(group, { maxLength: 12 }), (groups) => {
       const queue = new SendQueue(256, 64);
       const leaving: number[] = [];

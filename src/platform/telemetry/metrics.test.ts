@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parsePrometheusText } from "../../../test/fixtures/monitoring/prometheus-text.ts";
 import { AssertionFailed } from "../../lib/assert.ts";
 import { MetricsRegistry } from "./metrics.ts";
@@ -43,8 +43,8 @@ describe("the Prometheus text", () => {
     );
   });
 
-  test("can be read back whatever labels and values it holds", () => {
-    fc.assert(
+  test("can be read back whatever labels and values it holds", async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.string({ unit: "binary" })), fc.double(), fc.string(), (guests, value, help) => {
         const registry = new MetricsRegistry();
         const gauge = registry.gauge({ name: "twinrun_x", help, labelNames: ["guest"] });

@@ -1,9 +1,9 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { SampleWindow } from "./sample-window.ts";
 
-test("quantiles are nearest-rank over the samples still in the ring", () => {
-  fc.assert(
+test("quantiles are nearest-rank over the samples still in the ring", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.double({ noNaN: true })), fc.integer({ min: 1, max: 40 }), (values, capacity) => {
       const window = new SampleWindow(capacity);
       for (const value of values) {

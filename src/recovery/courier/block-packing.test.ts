@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { packRuns } from "./block-packing.ts";
 
 const SECTOR = 512;
@@ -39,9 +39,9 @@ test("zero blocks are detected, adjacent runs are merged, and each disk has its 
   ]);
 });
 
-test("packing preserves the disk's content", () => {
+test("packing preserves the disk's content", async () => {
   const sectors = fc.array(fc.constantFrom(undefined, 0, 0, 0, 0, 1, 2), { maxLength: 80 });
-  fc.assert(
+  await fc.assert(
     fc.property(sectors, fc.nat(8), (content, chunkSectors) => {
       const expected = Buffer.concat(content.map((byte) => Buffer.alloc(SECTOR, byte ?? 9)));
       const blocks = content.flatMap((byte, index) =>

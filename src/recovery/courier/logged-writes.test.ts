@@ -3,7 +3,7 @@ import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeDiskWrite, encodeDiskZero } from "../../replication/core/frames.ts";
 import { DiskAddressSpace } from "./disk-space.ts";
 import { type LoggedWrite, planReads, readLoggedWrites, coalesceWrites, WINDOW_WRITES } from "./logged-writes.ts";
@@ -30,7 +30,7 @@ test("coalesced writes are disjoint, and produce the same disk in any order", as
     { maxLength: 25 },
   );
   await fc.assert(
-    fc.asyncProperty(writes, async (made) => {
+    fc.property(writes, async (made) => {
       const log = made.map(({ address, bytes, isZero }, index) => write(address, bytes, isZero ? null : index * 100));
       const left = await coalesceWrites(log);
       expect(paint(left)).toEqual(paint(log));

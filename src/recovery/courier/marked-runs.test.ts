@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { countMarks, listRuns, loadMarks, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 
-test("runs have exactly the bits that are set", () => {
-  fc.assert(
+test("runs have exactly the bits that are set", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 12 }), fc.nat(100), (bits, first) => {
       const marked = [...listRuns(bits, first)].flatMap((run) => [...splitRun(run, 5)]).flatMap(listGranules);
       const expected = Array.from({ length: bits.length * 8 }, (_, bit) => bit).filter(

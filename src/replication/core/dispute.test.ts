@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   aDisputedRanges,
   describeDispute,
@@ -22,13 +22,13 @@ test("of too many ranges, the closest are joined", () => {
   expect(mergeRanges([...far, at(5020, 10)])).toEqual(far.with(5, at(5000, 30)));
 });
 
-test("any ranges fit into a replica record, and stay covered", () => {
+test("any ranges fit into a replica record, and stay covered", async () => {
   const range = fc.record({
     disk: fc.constantFrom("a", "b", "c"),
     offset: fc.nat(2 ** 31),
     bytes: fc.constant(65_536),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(range, { maxLength: 500, size: "max" }), (ranges) => {
       const merged = aDisputedRanges(mergeRanges(ranges), "ranges");
       expect(merged.length).toBeLessThanOrEqual(64);

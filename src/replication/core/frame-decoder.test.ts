@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { anyEncodedFrame, bulkEnd, cutChunks, joinParts } from "../../../test/fixtures/replication/wire-frames.ts";
 import { FrameDecoder } from "./frame-decoder.ts";
@@ -14,7 +14,7 @@ function decodeOne(chunks: readonly Uint8Array[]): frames.Frame {
   return found[0] as frames.Frame;
 }
 
-test("frames round-trip however the stream is chunked", () => {
+test("frames round-trip however the stream is chunked", async () => {
   const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 70_000 })), {
     minLength: 1,
   });
@@ -24,7 +24,7 @@ test("frames round-trip however the stream is chunked", () => {
     const found = chunks.flatMap((chunk) => decoder.push(chunk));
     expect(found).toStrictEqual(encoded.map(({ frame }) => frame));
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test("a frame is returned exactly when its last byte arrives", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { anyMessage, messagesByTag } from "../../../test/fixtures/replication/wire-frames.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
@@ -34,8 +34,8 @@ const hello = {
 const welcome = { tag: "welcome", version: 1, node: "host-b", term: 3, holds: null, disksKnown: false };
 const begin = { tag: "syncBegin", session: "3-1", ram: { tag: "full" }, disks: { tag: "hashes" } };
 
-test("every message round-trips", () => {
-  fc.assert(
+test("every message round-trips", async () => {
+  await fc.assert(
     fc.property(anyMessage, (message) => {
       expect(parseMessageText(encodeMessageText(message))).toStrictEqual(message);
     }),
@@ -45,9 +45,9 @@ test("every message round-trips", () => {
 /** Fields that a peer of an earlier revision leaves out. */
 const OPTIONAL = ["disksDisputed.ranges", "heartbeat.waitedUs", "heartbeat.timeoutMs", "guestDied.session"];
 
-test("a message with a missing or extra field is refused, and the field is named", () => {
+test("a message with a missing or extra field is refused, and the field is named", async () => {
   for (const [tag, messages] of Object.entries<fc.Arbitrary<Message>>(messagesByTag)) {
-    for (const message of fc.sample(messages, 3)) {
+    for (const message of await fc.sample(messages, { numRuns: 3 })) {
       expect(findField(() => parse({ ...message, more: 1 }))).toBe("message.more");
       for (const field of Object.keys(message)) {
         const rest = Object.fromEntries(Object.entries(message).filter(([key]) => key !== field));

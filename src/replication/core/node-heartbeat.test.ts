@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   encodeNodeHeartbeat,
@@ -15,8 +15,8 @@ const heartbeat: fc.Arbitrary<NodeHeartbeat> = fc.record({
   sentAtMs: fc.double({ noNaN: true, noDefaultInfinity: true }),
 });
 
-test("heartbeats round-trip however the stream is chunked", () => {
-  fc.assert(
+test("heartbeats round-trip however the stream is chunked", async () => {
+  await fc.assert(
     fc.property(fc.array(heartbeat), fc.integer({ min: 1, max: 40 }), (sent, cut) => {
       const stream = Buffer.concat(sent.map(encodeNodeHeartbeat));
       const decoder = new NodeHeartbeatDecoder();
@@ -29,8 +29,8 @@ test("heartbeats round-trip however the stream is chunked", () => {
   );
 });
 
-test("the decoder throws only its own failure on arbitrary input", () => {
-  fc.assert(
+test("the decoder throws only its own failure on arbitrary input", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       try {
         new NodeHeartbeatDecoder().push(bytes);

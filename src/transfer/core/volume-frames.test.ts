@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import {
   decodeNumber,
@@ -21,8 +21,8 @@ const anyFrame = fc.record({
 
 const encode = (frame: VolumeFrame): Buffer => Buffer.concat([encodeVolumeHeader(frame), frame.payload]);
 
-test("frames round-trip however the stream is split", () => {
-  fc.assert(
+test("frames round-trip however the stream is split", async () => {
+  await fc.assert(
     fc.property(
       fc.array(anyFrame, { maxLength: 10 }),
       fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1 }),
@@ -43,8 +43,8 @@ test("frames round-trip however the stream is split", () => {
   );
 });
 
-test("invalid input is refused without waiting for more data", () => {
-  fc.assert(
+test("invalid input is refused without waiting for more data", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 16, maxLength: 64 }), (bytes) => {
       try {
         new VolumeFrameDecoder().push(bytes);

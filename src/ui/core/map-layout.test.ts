@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import { present } from "../../lib/assert.ts";
 import { layOutMap, MAP_BOX, type MapDrawing, type MapPoint, splitMap } from "./map-layout.ts";
@@ -42,8 +42,8 @@ function expectLegible({ boxes, lines, width, height }: MapDrawing): void {
   }).toEqual({ covered: 0, loose: [], inBoxes: [], outside: [] });
 }
 
-test("for any graph, each edge is one line between its boxes, and nothing overlaps", () => {
-  fc.assert(
+test("for any graph, each edge is one line between its boxes, and nothing overlaps", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uniqueArray(fc.nat(9), { maxLength: 3 }), { maxLength: 8 }), (lists) => {
       const drawings = splitMap(buildMap(lists)).map((part) => present(layOutMap(part), "a drawing"));
       const drawn = drawings.flatMap(({ lines }) => lines.map(({ from, to }) => `${from.name} ${to.name}`));

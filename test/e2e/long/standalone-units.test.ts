@@ -43,6 +43,7 @@ let client: Client;
 
 async function installPackage(host: DebianHost): Promise<void> {
   await host.powerOn();
+  await host.run("apt-get update --quiet && apt-get install --yes --quiet libatomic1");
   await host.run(`mkdir -p /opt/twinrun/node_modules/.bin; cd /opt/twinrun/node_modules
     ln -s /opt/checkout twinrun; ln -s ../twinrun/src/main/twinrun.sh .bin/twinrun`);
 }

@@ -16,7 +16,7 @@ shared=${TWINRUN_CACHE:-${HOME:-/root}/.cache/twinrun}
 cache=$shared/kvm
 base=$shared/qemu10/root
 checkout=$(cd "$here/../../.." && pwd)
-packages=(busybox-static iproute2 iputils-ping kmod nftables openssl procps psmisc socat strace swtpm)
+packages=(busybox-static iproute2 iputils-ping kmod libatomic1 nftables openssl procps psmisc socat strace swtpm)
 
 say() { echo "kvm: $*" >&2; }
 

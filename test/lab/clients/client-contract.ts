@@ -36,7 +36,7 @@ export async function runClientProcess<Reply>(
   }
   clearInterval(timer);
   process.removeAllListeners("disconnect");
-  process.disconnect();
+  process.disconnect?.();
 }
 
 function send(message: ClientMessage): void {

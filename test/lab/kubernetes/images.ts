@@ -30,6 +30,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { machine } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -134,9 +135,12 @@ function createRoot(cacheDirectory: string): string {
   return root;
 }
 
+/** An image has no cache for the loader, which then misses a library in a directory that only this host's ld.so.conf names. */
+export const withSystemLibraries = { ...process.env, LD_LIBRARY_PATH: `/lib/${machine()}-linux-gnu` };
+
 /** Lists a binary and its shared libraries. */
 function listRuntimeFiles(binary: string): string[] {
-  const output = execFileSync("ldd", [binary], { encoding: "utf8" });
+  const output = execFileSync("ldd", [binary], { encoding: "utf8", env: withSystemLibraries });
   return [binary, ...[...output.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "")];
 }
 

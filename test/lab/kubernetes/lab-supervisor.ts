@@ -351,7 +351,7 @@ async function serve(): Promise<void> {
   await new Promise<void>((resolve) => server.listen(socketName, resolve));
   process.send?.({ tag: "ready", text: formatHelp(platform.lab) });
   process.off("disconnect", abandon);
-  process.disconnect();
+  process.disconnect?.();
 }
 
 /** Serves one command per connection, as a JSON request and response. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { parseWatchdogReport, WATCHDOG_REPORT_INTERVAL_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
@@ -383,7 +383,7 @@ test("only names, codes and catalogue messages are sent, unless details are enab
   expect(write(true)).toContain("SECRET-PATH");
 });
 
-test("in any order of reports there is one incident of a subject at most, and each one ends", () => {
+test("in any order of reports there is one incident of a subject at most, and each one ends", async () => {
   const names = ["node-a", "node-b", "node-c"];
   const some = fc.subarray(names);
   const guest = fc.subarray(["web", "db"]);
@@ -416,7 +416,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
     expects: ["operator", "monitoring"],
     hasExternalService: true,
   };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(input, { maxLength: 25 }), (inputs) => {
       let state: WatchState = startWatch(0);
       let nowMs = 0;

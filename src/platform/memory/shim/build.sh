@@ -5,7 +5,8 @@ root=$(cd "$(dirname "$0")/../../../.." && pwd)
 shim=$root/build/twinrun-shim.so
 mkdir -p "$root/build"
 trap 'rm -f "$shim.$$"' EXIT
-gcc -shared -fPIC -O2 -Wall -Wextra -Werror -o "$shim.$$" "$root"/src/platform/memory/shim/*.c
+# gnu2x is C23 under a name that Debian 12's GCC also knows.
+gcc -std=gnu2x -shared -fPIC -O2 -Wall -Wextra -Werror -o "$shim.$$" "$root"/src/platform/memory/shim/*.c
 
 # The shim runs with the glibc of KubeVirt's launcher image, and QEMU does not start if that lacks a version. RHEL 8 has 2.28.
 minor_max=28

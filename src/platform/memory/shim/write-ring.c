@@ -137,6 +137,9 @@ void mark_write_ring(void) {
 
 /* ---- records; the caller holds the lock ---- */
 
+/* GCC's analyzer does not see that `first` is at most `bytes`, and reports a read beyond a record. */
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wanalyzer-use-of-uninitialized-value"
 static uint32_t copy_to_ring(uint32_t position, const void *from, size_t bytes) {
   size_t at = position % DATA_BYTES, first = bytes < DATA_BYTES - at ? bytes : DATA_BYTES - at;
   if (bytes > 0) {
@@ -145,6 +148,7 @@ static uint32_t copy_to_ring(uint32_t position, const void *from, size_t bytes) 
   }
   return position + (uint32_t)bytes;
 }
+#pragma GCC diagnostic pop
 
 static void append_flush(struct link *link) {
   struct record flush = { .disk = (uint8_t)(link - links), .type = RECORD_FLUSH, .offset = link->socket_requests };

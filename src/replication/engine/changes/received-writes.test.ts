@@ -1,13 +1,13 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { ReceivedWrites } from "./received-writes.ts";
 
 const BYTES = 2 * 2 ** 40;
 
-test("every write after the position is marked, whenever older ones are forgotten", () => {
+test("every write after the position is marked, whenever older ones are forgotten", async () => {
   const step = fc.oneof(fc.constant("rotate"), fc.array(fc.nat(BYTES / GRANULE_BYTES - 1), { maxLength: 2 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step), (steps) => {
       const received = new ReceivedWrites(1);
       const epochs: number[][] = [[], []];

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DiskChangeRecord } from "./change-record.ts";
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 
@@ -8,13 +8,13 @@ const SECTORS = 4 * SECTORS_PER_GRANULE;
 const DISK_BYTES = 2 ** 41;
 const sectorOf = (granule: number) => ({ offset: granule * GRANULE_BYTES, bytes: 512 });
 
-test("the sectors of a granule are exactly those written since the position, unless a bitmap has marked it", () => {
+test("the sectors of a granule are exactly those written since the position, unless a bitmap has marked it", async () => {
   const step = fc.record({
     kind: fc.constantFrom("write", "write", "write", "bitmap", "peer", "confirm"),
     from: fc.nat(SECTORS - 1),
     count: fc.integer({ min: 1, max: 200 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 8 }), (steps) => {
       const record = new DiskChangeRecord([SECTORS * 512]);
       record.continueIn("session");

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { haveCommonPosition } from "../../core/change-position.ts";
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 import { DiskChangeRecord } from "./change-record.ts";
@@ -92,7 +92,7 @@ const anyStep = fc.oneof(
   { weight: 1, arbitrary: fc.record({ tag: fc.constant("losePower"), written: fc.array(granule) }) },
 );
 
-test("whenever the standby loses power, and whichever of its unsynced writes survive, a resync makes the disks equal", () => {
+test("whenever the standby loses power, and whichever of its unsynced writes survive, a resync makes the disks equal", async () => {
   const property = fc.property(fc.array(anyStep, { maxLength: 120, size: "max" }), (steps) => {
     const record = createInSync();
     const primary = new Array<number>(GRANULES).fill(0);
@@ -131,5 +131,5 @@ test("whenever the standby loses power, and whichever of its unsynced writes sur
       fc.pre(record.positions.length < 8);
     }
   });
-  fc.assert(property, { numRuns: 500, seed: 1 });
+  await fc.assert(property, { numRuns: 500, seed: 1 });
 });

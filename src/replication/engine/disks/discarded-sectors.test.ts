@@ -1,13 +1,13 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { GRANULE_BYTES } from "./dirty-map.ts";
 import { DiscardedSectors } from "./discarded-sectors.ts";
 
 const SECTORS = (4 * GRANULE_BYTES) / 512;
 
-test("exactly the sectors that were discarded and not written since are listed", () => {
+test("exactly the sectors that were discarded and not written since are listed", async () => {
   const request = fc.record({ isDiscard: fc.boolean(), from: fc.nat(SECTORS - 1), count: fc.nat(SECTORS) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(request, { maxLength: 8 }), (requests) => {
       const discarded = new DiscardedSectors(SECTORS * 512);
       const expected = Array.from({ length: SECTORS }, () => false);

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { present } from "../../../lib/assert.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { GranuleMap } from "./granule-map.ts";
@@ -67,10 +67,10 @@ class Model {
 
 const tags = ["write", "write", "write", "cut", "cut", "endEpoch", "endEpoch", "commit", "peerCommit"] as const;
 
-test("[changed-blocks] in every order of events all that was written since a known point counts as changed", () => {
+test("[changed-blocks] in every order of events all that was written since a known point counts as changed", async () => {
   const step = fc.record({ tag: fc.constantFrom<Step["tag"]>(...tags, "newSession", "unseen"), which: fc.nat(1_000) });
   const known = { points: 0, shrunk: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: "max" }), (steps) => {
       const model = new Model();
       for (const each of steps) {

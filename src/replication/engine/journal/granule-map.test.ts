@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { GranuleMap } from "./granule-map.ts";
 
@@ -33,8 +33,8 @@ function encode(runs: readonly Run[]): Buffer {
   return Buffer.concat(parts);
 }
 
-test("a map is laid out as couriers read it, however it was built", () => {
-  fc.assert(
+test("a map is laid out as couriers read it, however it was built", async () => {
+  await fc.assert(
     fc.property(fc.array(run, { maxLength: 6 }), fc.array(run, { maxLength: 6 }), (some, others) => {
       const map = mark(new GranuleMap(SIZES), some);
       expect(map.encode().equals(encode(some))).toBe(true);

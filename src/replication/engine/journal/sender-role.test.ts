@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { initialSenderRole, type SenderRole, type SenderRoleEvent, stepSenderRole } from "./sender-role.ts";
 
 type Sides = { readonly primary: SenderRole; readonly standby: SenderRole };
@@ -49,8 +49,8 @@ class Session {
 
 const steps: readonly Step[] = ["primaryStores", "standbyStores", "toStandby", "toPrimary", "loseMessages", "timeout"];
 
-test("[sender-election] in every order of points, messages and losses there is a sender, and eventually only the standby", () => {
-  fc.assert(
+test("[sender-election] in every order of points, messages and losses there is a sender, and eventually only the standby", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(...steps), { maxLength: 60 }), (order) => {
       const session = new Session();
       for (const step of order) {

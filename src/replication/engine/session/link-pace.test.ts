@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   initialLinkPace,
   initialLinkUsage,
@@ -46,7 +46,7 @@ test("traffic beyond the share causes a bounded debt", () => {
   expect(chargeLinkPace(pace, 4_000 * MIB, 40 * MIB, 1_000).nextAtMs).toBe(2_000);
 });
 
-test("over any ten seconds an engine sends no more than its share and a burst, and any epoch leaves in time", () => {
+test("over any ten seconds an engine sends no more than its share and a burst, and any epoch leaves in time", async () => {
   const epochs = fc.array(
     fc.record({
       bytes: fc.integer({ min: 1, max: 50 * MIB }),
@@ -57,7 +57,7 @@ test("over any ten seconds an engine sends no more than its share and a burst, a
       maxLength: 30,
     },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(epochs, fc.integer({ min: 10, max: 200 }), (all, share) => {
       let [nowMs, bytesCount, pace] = [1_000, 0, initialLinkPace];
       for (const { bytes, restMs } of all) {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { aRecord, aRequest } from "../../../../test/fixtures/quorum/records.ts";
 import {
@@ -32,12 +32,12 @@ const RESPONSES: readonly QuorumResponse[] = [
 ];
 
 describe("messages", () => {
-  test("round-trip however the stream is chunked", () => {
+  test("round-trip however the stream is chunked", async () => {
     const bytes = Buffer.concat([
       ...CALLS.map(encodeQuorumMessage),
       ...RESPONSES.map((response, id) => encodeQuorumMessage({ version: 1, id, answer: response })),
     ]);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 200 }), { minLength: 1 }), (sizes) => {
         const decoder = new QuorumMessageDecoder();
         const messages: unknown[] = [];
@@ -64,7 +64,7 @@ describe("messages", () => {
     );
   });
 
-  test("arbitrary input throws only a Failure", () => {
+  test("arbitrary input throws only a Failure", async () => {
     const onlyFailures = (act: () => unknown): boolean => {
       try {
         act();
@@ -73,15 +73,15 @@ describe("messages", () => {
         return error instanceof QuorumWireFailure;
       }
     };
-    const check = <T>(arbitrary: fc.Arbitrary<T>, act: (value: T) => unknown): void => {
-      fc.assert(fc.property(arbitrary, (value) => onlyFailures(() => act(value))));
+    const check = async <T>(arbitrary: fc.Arbitrary<T>, act: (value: T) => unknown): Promise<void> => {
+      await fc.assert(fc.property(arbitrary, (value) => onlyFailures(() => act(value))));
     };
-    check(fc.uint8Array({ maxLength: 300 }), (bytes) => new QuorumMessageDecoder().push(bytes));
-    check(fc.jsonValue(), parseCallMessage);
+    await check(fc.uint8Array({ maxLength: 300 }), (bytes) => new QuorumMessageDecoder().push(bytes));
+    await check(fc.jsonValue(), parseCallMessage);
     const call = { tag: fc.constantFrom("change", "read"), guest: fc.jsonValue(), request: fc.jsonValue() };
-    check(fc.record({ version: fc.constant(1), id: fc.nat(), call: fc.record(call) }), parseCallMessage);
+    await check(fc.record({ version: fc.constant(1), id: fc.nat(), call: fc.record(call) }), parseCallMessage);
     const response = { tag: fc.constantFrom("granted", "refused", "record"), record: fc.jsonValue() };
-    check(fc.record({ id: fc.nat(), answer: fc.record(response) }), parseResponseMessage);
+    await check(fc.record({ id: fc.nat(), answer: fc.record(response) }), parseResponseMessage);
   });
 
   test("a message longer than allowed is refused by its length alone", () => {

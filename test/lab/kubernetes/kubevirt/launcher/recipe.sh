@@ -39,7 +39,7 @@ echo "  QEMU and libvirt"
     { [ "$suite" != trixie ] || install_compiler; } &&
     DEBIAN_FRONTEND=noninteractive chroot "$root" apt-get -q -y --no-install-recommends install \
       qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu \
-      libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso libcap2-bin swtpm swtpm-tools
+      libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso libatomic1 libcap2-bin swtpm swtpm-tools
 } >>"$out/setup.log" 2>&1 || { tail -n 20 "$out/setup.log" >&2; exit 1; }
 # shellcheck disable=SC2016 # dpkg-query fills these in, not the shell.
 chroot "$root" dpkg-query --show --showformat '${Package} ${Version}\n' >"$out/manifest.txt"
