@@ -32,6 +32,8 @@ export default tseslint.config(
         { considerDefaultExhaustiveForUnions: false, requireDefaultForNonUnion: true },
       ],
       "@typescript-eslint/explicit-module-boundary-types": "error",
+      // A parameter's type is part of its function's contract, and must not change with its default value.
+      "@typescript-eslint/no-unnecessary-type-annotations": "off",
       "@typescript-eslint/consistent-type-imports": ["error", { fixStyle: "inline-type-imports" }],
       // Node strips `import { type X }` to an empty import, which still loads the module.
       "@typescript-eslint/no-import-type-side-effects": "error",
@@ -121,6 +123,8 @@ export default tseslint.config(
       "@typescript-eslint/require-await": "off",
       "@typescript-eslint/unbound-method": "off",
       "@typescript-eslint/no-empty-function": "off",
+      // `as never` stands for a collaborator that the test does not reach.
+      "@typescript-eslint/no-unsafe-never": "off",
     },
   },
   {

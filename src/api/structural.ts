@@ -25,7 +25,7 @@ const VALIDATIONS = "x-kubernetes-validations";
 /** One rule, two evaluators: `cel` for the API server, `predicate` for everything that parses with zod. */
 export function withRule<S extends z.ZodType>(schema: S, cel: CelRule, predicate: (value: z.output<S>) => boolean): S {
   const path = cel.fieldPath?.slice(1).split(".") ?? [];
-  return addRule(schema.refine(predicate, { message: cel.message, path }), schema, cel);
+  return addRule(schema.refine(predicate, { error: cel.message, path }), schema, cel);
 }
 
 /** A rule about `self` and `oldSelf`. Only the API server sees both, so zod has nothing to check. */

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import type { HardwareStatus } from "../../src/api/hardware-spec.ts";
 import { hasCdDrive } from "../../src/cluster/core/guest/machine-pinning.ts";
-import { type ClusterObject, isTerminating, type Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { type ClusterObject, isTerminating } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { type Json, readObject, readText } from "../../src/lib/json-merge.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
 
@@ -53,7 +53,7 @@ class Site extends PresetScenario {
   /** Whether each replica has the drive. */
   get drives(): readonly boolean[] {
     const vmis = this.cluster.listKind("VirtualMachineInstance").filter((vmi) => !isTerminating(vmi));
-    return vmis.map((vmi) => hasCdDrive(vmi as Vmi));
+    return vmis.map((vmi) => hasCdDrive(vmi));
   }
 
   async pass(seconds: number): Promise<void> {

@@ -139,7 +139,7 @@ const recovery = object("an object with vault, tls and directory", {
 const guest = object("a VM", {
   guest: name("the name of the VM")
     .refine((input) => !input.endsWith(".sock"), {
-      message: "must not end in .sock, because it names a directory beside the agent's socket",
+      error: "must not end in .sock, because it names a directory beside the agent's socket",
     })
     .describe("The name of the VM."),
   mode: z

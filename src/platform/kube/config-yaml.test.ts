@@ -53,7 +53,7 @@ test.each([
 test("a key whose lines end with carriage returns can be used", () => {
   const { privateKey } = generateKeyPairSync("ed25519");
   const path = join(directory, "key.pem");
-  writeFileSync(path, String(privateKey.export({ type: "pkcs8", format: "pem" })).replaceAll("\n", "\r"));
+  writeFileSync(path, privateKey.export({ type: "pkcs8", format: "pem" }).replaceAll("\n", "\r"));
   expect(createPrivateKey(readPemFile(path)).equals(privateKey)).toBe(true);
 });
 

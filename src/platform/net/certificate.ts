@@ -48,7 +48,7 @@ export const isIssuedByAny = (pem: string, bundle: string): boolean =>
 
 /** The public key of a certificate, as PEM. */
 export const readPublicKey = (pem: string): string =>
-  new X509Certificate(pem).publicKey.export({ type: "spki", format: "pem" }).toString().trim();
+  new X509Certificate(pem).publicKey.export({ type: "spki", format: "pem" }).trim();
 
 /** The DNS names and IP addresses of a certificate. */
 export const listHostNames = (pem: string): readonly string[] =>

@@ -98,7 +98,7 @@ const guest = object("an object such as { proof: { port: 5432 } }", {
   isWatched: z.boolean("true or false").default(true).describe("Whether late recovery points of this VM are reported."),
 }).refine(({ kernel, initrd, append }) => kernel !== undefined || (initrd === undefined && append === undefined), {
   path: ["kernel"],
-  message: "is required with initrd or append",
+  error: "is required with initrd or append",
 });
 
 const RESTORE_KEY_HINT = "the status.restoreKey of a DRPolicy: ed25519- and 64 hexadecimal digits";

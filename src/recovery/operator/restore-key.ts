@@ -44,7 +44,7 @@ export class RestoreKey {
 
   #create(): Promise<SecretObject> {
     const { cluster, namespace } = this.#options;
-    const pem = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" }).toString();
+    const pem = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" });
     const metadata = { name: SECRET, namespace, labels: MANAGED_LABELS };
     const secret = { apiVersion: "v1", kind: "Secret", metadata, type: "Opaque", data: encodeData({ [ENTRY]: pem }) };
     return cluster.create<SecretObject>(secret, { fieldManager: OPERATOR_FIELD_MANAGER });

@@ -55,7 +55,7 @@ export function findActiveQuorum(readings: RecordReadings): ActiveQuorumResult {
     // The first record is always created at the preferred quorum, so if that has none, there never was one.
     return { tag: readings.preferred.tag === "read" ? "none" : "unknown" };
   }
-  return isLive(newest)
+  return newest.movedTo === undefined
     ? { tag: "inForce", quorum: newest === preferred ? "preferred" : "alternate", record: newest }
     : findIncompleteMove(readings, newest);
 }

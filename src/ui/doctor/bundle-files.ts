@@ -42,7 +42,7 @@ export function listBundleFiles(bundle: Bundle): SupportBundle["files"] {
   const objects = collected.flatMap(({ plural, objects: all }) =>
     all.map((object) => ({
       path: `${root}/objects/${plural}/${formatFileName(object)}.yaml`,
-      content: `${encodeOutput(redactObject(object as unknown as Json), "yaml")}\n`,
+      content: `${encodeOutput(redactObject(object), "yaml")}\n`,
     })),
   );
   const texts = logs.map(({ namespace, pod, container, previous, text }) => ({

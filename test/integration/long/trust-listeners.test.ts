@@ -262,7 +262,9 @@ function suspendAuthenticationTimeout(): void {
   const spy = jest
     .spyOn(globalThis, "setTimeout")
     .mockImplementation((run, afterMs, ...rest) =>
-      afterMs === AUTHENTICATION_TIMEOUT_MS ? startTimer(() => undefined, 0) : startTimer(run, afterMs, ...rest),
+      afterMs === AUTHENTICATION_TIMEOUT_MS
+        ? startTimer(() => undefined, 0)
+        : startTimer(run, afterMs, ...(rest as [])),
     );
   cleanups.push(() => spy.mockRestore());
 }

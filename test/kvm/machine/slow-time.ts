@@ -16,8 +16,8 @@ function slowDown(start: Start): Start {
 if (slowness !== 1) {
   const { setTimeout, setInterval } = globalThis;
   Object.assign(globalThis, {
-    setTimeout: Object.assign(slowDown(setTimeout as Start), setTimeout),
-    setInterval: slowDown(setInterval as Start),
+    setTimeout: Object.assign(slowDown(setTimeout), setTimeout),
+    setInterval: slowDown(setInterval),
   });
   const realNow = performance.now.bind(performance);
   Object.defineProperty(performance, "now", { value: () => realNow() / slowness });

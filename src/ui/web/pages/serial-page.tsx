@@ -15,7 +15,7 @@ addNonceToStyles();
  * The terminal creates style elements without a nonce, which the Content Security Policy would block. The nonce must be
  * set before the element is inserted: a blocked element never gets its rules.
  */
-/* eslint-disable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion -- all forms of createElement */
+/* eslint-disable @typescript-eslint/no-unnecessary-type-assertion -- all forms of createElement */
 function addNonceToStyles(): void {
   const nonce = document.querySelector<HTMLMetaElement>('meta[name="style-nonce"]')?.nonce ?? "";
   const createElement = document.createElement.bind(document) as (
@@ -31,7 +31,7 @@ function addNonceToStyles(): void {
   }) as typeof document.createElement;
 }
 
-/* eslint-enable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion */
+/* eslint-enable @typescript-eslint/no-unnecessary-type-assertion */
 
 export function SerialPage({ namespace, name }: VmAddress): ReactNode {
   useTitle(`Serial console of ${name}`);
