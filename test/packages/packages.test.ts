@@ -170,7 +170,7 @@ describe("the kubectl plugin for krew", () => {
     mkdirSync(store);
     execFileSync("tar", ["--extract", "--gzip", "--file", findFile(platform), "--directory", store]);
     const node = join(store, "node_modules", `node-linux-${process.arch}`, "bin/node");
-    expect(execFileSync(node, ["--version"], { encoding: "utf8" })).toMatch(/^v24[.]/);
+    expect(execFileSync(node, ["--version"], { encoding: "utf8" })).toMatch(/^v26[.]/);
     symlinkSync(join(store, platform.bin), join(directory, "kubectl-twinrun"));
     const { status, stdout } = spawnSync(join(directory, "kubectl-twinrun"), ["help"], {
       env: { PATH: "/usr/bin:/bin" },
