@@ -79,7 +79,7 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       automountServiceAccountToken: false,
       enableServiceLinks: false,
       hostname: spec.hostname ?? metadata.name,
-      terminationGracePeriodSeconds: (spec.terminationGracePeriodSeconds ?? 30) + 15,
+      terminationGracePeriodSeconds: (spec.terminationGracePeriodSeconds ?? 30) + 30,
       nodeSelector: {
         ...spec.nodeSelector,
         ...encodeCpuSelector(vmi),

@@ -51,6 +51,7 @@ const domain = `${flags.namespace}_${flags.name}`;
 const layout = deviceLayouts.find((each) => each === process.env[layoutVariable]) ?? "plain";
 const qemuTimeoutMs = Number(flags["qemu-timeout"]) * 1_000;
 const defaultGraceSeconds = 30;
+const gracePaddingMs = 15_000;
 const shutdownRetryMs = 2_000;
 const agentPollMs = 5_000;
 /** KubeVirt's six polls of a hung guest agent fill libvirt's five slots for a client, and other calls wait behind them. */
@@ -278,17 +279,23 @@ class Launcher {
     return process.exit(detail === "Shutdown" || detail === "Destroyed" ? 0 : 1);
   }
 
-  /** Requests a guest shutdown and destroys the domain after the grace period, like virt-handler's helperVmShutdown. */
+  /**
+   * Requests a guest shutdown and destroys the domain after the grace period, like virt-handler's helperVmShutdown. That period
+   * begins only when libvirt has accepted the request, so a paused guest lasts until the launcher's own, longer one has ended.
+   */
   async shutdown(): Promise<void> {
     if (!this.#isStarted) {
       await this.#exit("Destroyed");
     }
-    const endsAtMs = performance.now() + this.#graceMs;
+    let endsAtMs = performance.now() + (this.#graceMs === 0 ? 0 : this.#graceMs + gracePaddingMs);
     while (performance.now() < endsAtMs) {
       // Repeat, because libvirt refuses while the guest is paused. This process exits with QEMU.
-      await runVirsh("shutdown", domain).catch((cause: unknown) => {
+      try {
+        await runVirsh("shutdown", domain);
+        endsAtMs = Math.min(endsAtMs, performance.now() + this.#graceMs);
+      } catch (cause) {
         log("shutdown request failed", { message: String(cause) });
-      });
+      }
       await sleep(Math.max(0, Math.min(shutdownRetryMs, endsAtMs - performance.now())));
     }
     await runVirsh("destroy", domain);
