@@ -2,6 +2,8 @@
 # Stand-in for the k3s command. Its programs are those of upstream Kubernetes and Debian, which the lab shares in /opt/k3s.
 set -eu
 export PATH="/opt/k3s/bin:/opt/k3s/debian/usr/bin:/opt/k3s/debian/usr/sbin:$PATH"
+# k3s itself needs no library of the host, but Node does.
+export LD_LIBRARY_PATH=/opt/k3s/lib
 export CONTAINERD_ADDRESS=/run/k3s/containerd/containerd.sock CONTAINERD_NAMESPACE=k8s.io
 
 [ "${0##*/}" = k3s ] || set -- "${0##*/}" "$@"
