@@ -8,7 +8,9 @@ import { managementAddressOf } from "../network.ts";
 /** Its output goes to /var/log/NAME.log. */
 export function startComponent(program: string, args: readonly string[]): void {
   const log = openSync(`/var/log/${basename(program)}.log`, "a");
-  const child = spawn("setpriv", ["--pdeathsig", "KILL", program, ...args], { stdio: ["ignore", log, log] });
+  // etcd would tell systemd that k3s is ready, before the API server is.
+  const env = { ...process.env, NOTIFY_SOCKET: undefined };
+  const child = spawn("setpriv", ["--pdeathsig", "KILL", program, ...args], { env, stdio: ["ignore", log, log] });
   child.once("exit", () => {
     process.stderr.write(`${program} has exited\n`);
     process.exit(1);
