@@ -47,8 +47,11 @@ load_images() {
 
 install_programs() {
   local home=$prefix/lib/kubectl-twinrun name
-  [[ $(PATH=$PATH:/sbin ldconfig --print-cache) == *libatomic.so.1* ]] ||
-    fail "the images are loaded, but the plugin's Node.js needs libatomic: run apt-get install libatomic1, and then this again"
+  # The plugin's Node.js needs it, and the host may have no network to install Debian's package.
+  if [[ $(/sbin/ldconfig --print-cache) != *libatomic.so.1* ]]; then
+    install -D --mode 644 libatomic.so.1 /usr/local/lib/libatomic.so.1
+    /sbin/ldconfig
+  fi
   rm -rf "$home"
   mkdir -p "$home" "$prefix/bin"
   tar --extract --gzip --file "$(awk '$2 ~ /^kubectl-twinrun-/ { print $2 }' SHA256SUMS)" --directory "$home"

@@ -120,7 +120,7 @@ check_host() {
 install_packages() {
   local installed package missing=()
   installed=$(dpkg-query --show --showformat '${db:Status-Status} ${Package} ${Provides}\n' | grep '^installed ')
-  for package in curl ca-certificates openssl dbus ifupdown bridge-utils nftables libatomic1; do
+  for package in curl ca-certificates openssl dbus ifupdown bridge-utils nftables; do
     grep --quiet "^installed $package " <<<"$installed" || missing+=("$package")
   done
   # systemd-timesyncd would replace chrony or ntpsec.
