@@ -1,13 +1,13 @@
 /** The CD drives of two real QEMUs without a guest. The test plays the state machines, and so holds each window of a change open. */
 import { afterEach, expect, test } from "@jest/globals";
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { failureWith } from "../../../../test/fixtures/messages.ts";
+import { failureWith, textWith } from "../../../../test/fixtures/messages.ts";
 import { CD_DEVICE } from "../../../api/cd-drive.ts";
 import { readDrive } from "../../../platform/qemu/cd-tray.ts";
 import { readMachine } from "../../../platform/qemu/machine.ts";
@@ -21,6 +21,7 @@ import { CdDrive, type CdParts } from "./cd-drive.ts";
 import { encodeWaitingMonitor } from "../../../../test/fixtures/qemu-monitor.ts";
 
 const LINK = "link";
+const DISK_BYTES = 20 * 2 ** 20;
 const IMAGES = { one: Buffer.alloc(100_000, "1"), two: randomBytes(700_001) };
 const idOf = (name: keyof typeof IMAGES): string =>
   `${name}.${createHash("sha256").update(IMAGES[name]).digest("hex")}`;
@@ -48,6 +49,8 @@ class Replica {
   isLinkClosed = false;
 
   constructor(role: "primary" | "standby") {
+    // A CD is copied only if a share of the file system stays free, so the host's own disk must not count.
+    execFileSync("mount", ["-t", "tmpfs", "-o", `size=${DISK_BYTES}`, "twinrun-test", this.directory]);
     this.side = { state: { role, tag: role === "primary" ? "alone" : "waiting" }, isImpaired: false };
     this.qemu = spawn("qemu-system-x86_64", [
       ...["-nodefaults", "-display", "none", "-machine", "q35", "-m", "32", "-S"],
@@ -110,6 +113,7 @@ afterEach(async () => {
     if (qemu.kill("SIGKILL")) {
       await once(qemu, "exit");
     }
+    execFileSync("umount", ["--lazy", directory]);
     rmSync(directory, { recursive: true });
   }
 });
@@ -237,6 +241,14 @@ test("a standby that cannot copy the CD gets a session once that is ejected", as
   }
   await tickAWhile();
   expect([standby.delivered, [...primary.problems]]).toEqual([["hello"], []]);
+});
+
+test("a new CD that would use the reserve of the standby's disk is not inserted, and the VM stays protected", async () => {
+  const [primary, standby] = await startChange();
+  writeFileSync(join(standby.directory, "other-pods"), Buffer.alloc((DISK_BYTES * 4) / 5 - 2 ** 19));
+  await tickUntil(() => primary.drive.report?.isBlocked === true);
+  expect(primary.drive.report?.message).toEqual(textWith("b cannot copy it", "20 %", "free 1 MiB"));
+  expect([primary.side.state.tag, await primary.readCd(), standby.files]).toEqual(["protected", "one", ["one"]]);
 });
 
 test("a standby of an earlier release keeps its session, and the change waits for its upgrade", async () => {
