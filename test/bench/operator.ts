@@ -22,6 +22,7 @@ import { parsePrometheusText } from "../fixtures/monitoring/prometheus-text.ts";
 import { round } from "../lab/clients/latency-stats.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
+import { nodeOf } from "../lab/release-node.ts";
 import type { Bench } from "./bench.ts";
 import { nodePairs, FakeCluster, systemNamespace } from "./fake-cluster.ts";
 import { readMebibytes, readCpuSeconds, readThreadsMs } from "./cpu-time.ts";
@@ -382,7 +383,7 @@ class Harness {
       ...[`--cert=${certPath}`, `--key=${keyPath}`, `--ca=${caPath}`],
     ];
     const env = { ...process.env, ...readMallocSettings(this.#root) };
-    const child = spawn(process.execPath, args, { env, stdio: ["ignore", process.stderr, "inherit"] });
+    const child = spawn(nodeOf(this.#root), args, { env, stdio: ["ignore", process.stderr, "inherit"] });
     await once(child, "spawn");
     const running = { child, pid: present(child.pid, "process") };
     this.#operator = running;

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { buildSourceTree } from "../e2e/releases.ts";
 import { round } from "../lab/clients/latency-stats.ts";
+import { nodeOf } from "../lab/release-node.ts";
 import type { Bench } from "./bench.ts";
 import type { BenchResult } from "./row.ts";
 
@@ -98,7 +99,7 @@ function openTree(tree: string): Read {
   const outputs = new Map<string, string>();
   return async (run, metric) => {
     const args = [join(import.meta.dirname, "vault-cost-run.ts"), tree, ...run.split(" ")];
-    const output = outputs.get(run) ?? (await promisify(execFile)(process.execPath, args)).stdout;
+    const output = outputs.get(run) ?? (await promisify(execFile)(nodeOf(tree), args)).stdout;
     outputs.set(run, output);
     return (JSON.parse(output) as Record<string, number>)[metric] ?? NaN;
   };
