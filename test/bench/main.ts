@@ -123,8 +123,8 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
 /** The parts that users plan with. The others compare alternatives or examine one mechanism, and need --only. */
 const publishedParts = [
   ...["native-replies", "native-pages", "native-disk", "native-commits", "native-copy", "request-reply", "scan"],
-  ...["takeover", "switchover", "cluster", "live-protection", "changes", "idle", "recovery-start", "vault-cost"],
-  ...["operator", "monitoring"],
+  ...["takeover", "detection", "node-failover", "switchover", "cluster", "live-protection", "changes", "idle"],
+  ...["recovery-start", "vault-cost", "monitoring", "operator"],
 ];
 
 const { values: flags } = parseArgs({
