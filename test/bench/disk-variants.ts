@@ -26,7 +26,7 @@ export type DiskSetup = {
 };
 
 /** `libraries` has the native guest with the shim of each source tree, so that it is compiled once. */
-type SharedSetup = DiskSetup & { readonly libraries: Map<string, string> };
+type SharedSetup = DiskSetup & { readonly baselineTree: string; readonly libraries: Map<string, string> };
 
 export type DiskVm = {
   readonly variant: Variant;
@@ -49,13 +49,15 @@ export async function withDiskVms<Result>(
   setup: DiskSetup,
   measure: (vms: readonly DiskVm[]) => Promise<Result>,
 ): Promise<Result> {
+  // Its installation blocks this process for longer than a starting QEMU is waited for.
+  const baselineTree = setup.variants.includes("baseline") ? provideBaseline(bench.baseline) : checkout;
   const restoreSignals = removeLabsOnSignal();
   const labs = new Map<Variant, Lab>();
   try {
     for (const variant of setup.variants) {
       labs.set(variant, await createLab({ log: bench.log, diskBase: DISK_BASE, idSuffix: `_${labs.size}` }));
     }
-    const shared = { ...setup, libraries: new Map<string, string>() };
+    const shared = { ...setup, baselineTree, libraries: new Map<string, string>() };
     const starts = [...labs].map(([variant, lab]) => startVm(bench, lab, variant, shared));
     return await measure(await Promise.all(starts));
   } finally {
@@ -91,7 +93,7 @@ async function startVm(bench: Bench, lab: Lab, variant: Variant, setup: SharedSe
     source.monitor.close();
     return { variant, lab, guest, qemuPid: present(source.qemu.pid, "QEMU"), enginePids: [] };
   }
-  const sourceTree = variant === "baseline" ? provideBaseline(bench.baseline) : checkout;
+  const sourceTree = variant === "baseline" ? setup.baselineTree : checkout;
   const shim = setup.libraries.get(sourceTree) ?? buildNativeGuest(lab, sourceTree);
   setup.libraries.set(sourceTree, shim);
   const checkpoint = { durableCommits: variant !== "off" };
