@@ -47,11 +47,6 @@ load_images() {
 
 install_programs() {
   local home=$prefix/lib/kubectl-twinrun name
-  # The plugin's Node.js needs it, and the host may have no network to install Debian's package.
-  if [[ $(/sbin/ldconfig --print-cache) != *libatomic.so.1* ]]; then
-    install -D --mode 644 libatomic.so.1 /usr/local/lib/libatomic.so.1
-    /sbin/ldconfig
-  fi
   rm -rf "$home"
   mkdir -p "$home" "$prefix/bin"
   tar --extract --gzip --file "$(awk '$2 ~ /^kubectl-twinrun-/ { print $2 }' SHA256SUMS)" --directory "$home"

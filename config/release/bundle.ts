@@ -7,7 +7,7 @@ import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, writeFileSync } fr
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { findHelm, packageChart } from "./chart.ts";
-import { libatomicPath, run, runBuild, writeChecksums } from "./commands.ts";
+import { run, runBuild, writeChecksums } from "./commands.ts";
 import { buildImages, pullImage, readEtcdImage, writeImageArchive } from "./images.ts";
 import { checkout, readVersion } from "./version.ts";
 
@@ -40,7 +40,6 @@ function writeBundle(scratch: string): void {
   copyFileSync(join(packages, "krew", plugin), join(bundle, plugin));
   copyFileSync(join(packages, `npm/twinrun-${version}.tgz`), join(bundle, `twinrun-${version}.tgz`));
   copyFileSync(chart, join(bundle, `twinrun-chart-${version}.tgz`));
-  copyFileSync(libatomicPath, join(bundle, "libatomic.so.1"));
   copyFileSync(findHelm(), join(bundle, "helm"));
   // The Helm on the PATH may be a wrapper that works only in its own place.
   run(join(bundle, "helm"), ["version"]);

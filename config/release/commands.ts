@@ -1,13 +1,9 @@
 /** Runs the programs that a release needs. */
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { machine } from "node:os";
 import { join } from "node:path";
 import { Failure } from "../../src/lib/failure.ts";
 import { checkout } from "./version.ts";
-
-/** Node needs this library, and a minimal Debian lacks it. */
-export const libatomicPath = `/lib/${machine()}-linux-gnu/libatomic.so.1`;
 
 export class ReleaseFailure extends Failure<{
   readonly code:

@@ -10,6 +10,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { stripTypeScriptTypes } from "node:module";
 import { dirname, join, resolve } from "node:path";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { copyNodeLibrary } from "../platform/linux/node-library.ts";
 
 /** The entry points of twinrun.sh and kubectl-twinrun.sh. */
 const PROGRAMS = [
@@ -45,6 +46,8 @@ for (const path of files) {
   mkdirSync(dirname(written), { recursive: true });
   writeFileSync(written, compiled);
 }
+
+copyNodeLibrary(root);
 
 const vite = [join(root, "node_modules/vite/bin/vite.js"), "build", "--config", join(root, "config/tools/vite.mjs")];
 execFileSync(process.execPath, vite, { cwd: root, stdio: "inherit" });

@@ -34,6 +34,10 @@ if [ "$node" = "" ]; then
   echo "twinrun: Node 26.15 or later was not found: run npm ci --ignore-scripts in $root, or put a newer node on the PATH" >&2
   exit 1
 fi
+# Node needs libatomic, which a minimal Debian lacks. A host's own copy is preferred, because it gets the host's updates.
+if ! "$node" --version >/dev/null 2>&1; then
+  export LD_LIBRARY_PATH="$root/build/lib${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}"
+fi
 file=$root/src/main/$program.ts
 if [ ! -e "$file" ]; then
   file=$root/dist/main/$program.js

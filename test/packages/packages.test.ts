@@ -29,6 +29,15 @@ const findArchive = (kind: string): string => {
   return join(packages, kind, present(name, `archive in ${kind}`));
 };
 
+/** Runs a program as on a minimal Debian, where Node finds no usable libatomic. */
+function runWithoutLibatomic(...command: string[]): { status: number | null; output: string } {
+  const script = `for path in $(ldconfig -p | awk '/libatomic/ { print $NF }'); do mount --bind /dev/null "$path"; done; exec "$@"`;
+  const { status, stdout, stderr } = spawnSync("unshare", ["--mount", "sh", "-ec", script, "sh", ...command], {
+    encoding: "utf8",
+  });
+  return { status, output: stdout + stderr };
+}
+
 describe("the npm package", () => {
   const installation = join(directory, "installation");
   const npx = (...args: string[]) => {
@@ -83,6 +92,15 @@ describe("the npm package", () => {
     expect(npx("kubectl_complete-twinrun", "doc")).toMatchObject({
       status: 0,
       output: expect.stringMatching(/^doctor/),
+    });
+  });
+
+  test("runs on a host without the library that its Node needs", () => {
+    const bin = join(installation, "node_modules/.bin");
+    expect(runWithoutLibatomic(join(bin, "node"), "--version").output).toContain("libatomic.so.1");
+    expect(runWithoutLibatomic(join(bin, "twinrun"), "quorum", "--help")).toEqual({
+      status: 0,
+      output: expect.stringContaining("--listen"),
     });
   });
 
@@ -177,5 +195,6 @@ describe("the kubectl plugin for krew", () => {
       encoding: "utf8",
     });
     expect({ status, stdout }).toEqual({ status: 0, stdout: expect.stringContaining("doctor") });
+    expect(runWithoutLibatomic(join(directory, "kubectl-twinrun"), "help")).toEqual({ status: 0, output: stdout });
   });
 });

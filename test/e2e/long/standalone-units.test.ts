@@ -43,7 +43,6 @@ let client: Client;
 
 async function installPackage(host: DebianHost): Promise<void> {
   await host.powerOn();
-  await host.run("apt-get update --quiet && apt-get install --yes --quiet libatomic1");
   await host.run(`mkdir -p /opt/twinrun/node_modules/.bin; cd /opt/twinrun/node_modules
     ln -s /opt/checkout twinrun; ln -s ../twinrun/src/main/twinrun.sh .bin/twinrun`);
 }
@@ -75,7 +74,8 @@ async function configure(host: DebianHost, [node, peerNode]: readonly string[], 
 
 async function readState(host: DebianHost): Promise<string | undefined> {
   const request = `http.get({ socketPath: "/run/twinrun/agent.sock", path: "/status" }, (body) => body.pipe(process.stdout))`;
-  const status = await host.run(`sleep 1; /opt/checkout/node_modules/.bin/node --eval '${request}'`);
+  const node = "LD_LIBRARY_PATH=/opt/checkout/build/lib /opt/checkout/node_modules/.bin/node";
+  const status = await host.run(`sleep 1; ${node} --eval '${request}'`);
   return (JSON.parse(status) as { guests: GuestStatus[] }).guests[0]?.report?.state;
 }
 

@@ -6,6 +6,7 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import { copyNodeLibrary } from "../../../src/platform/linux/node-library.ts";
 import { type LabRecord, removeDeadLabs, removeLeftovers, writeLabRecord } from "../hosts.ts";
 import { provideHostRoot } from "../images.ts";
 import { LabClient } from "../kubernetes/lab-client.ts";
@@ -20,6 +21,8 @@ let createdCount = 0;
 export async function createSite(log: (line: string) => void, options: SiteOptions = {}): Promise<Site> {
   await removeDeadLabs(log);
   const image = await provideHostRoot(log);
+  // The hosts use the checkout in place of the packages, which bring this library.
+  copyNodeLibrary(join(import.meta.dirname, "../../.."));
   createdCount += 1;
   const site = new Site(`tr${process.pid.toString(36)}_debian-l${createdCount}`, image, options);
   try {

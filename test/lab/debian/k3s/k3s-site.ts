@@ -6,7 +6,6 @@ import { type ChildProcess, spawn, type StdioOptions } from "node:child_process"
 import { once } from "node:events";
 import { mkdirSync, readFileSync, realpathSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { libatomicPath } from "../../../../config/release/commands.ts";
 import { present } from "../../../../src/lib/assert.ts";
 import {
   type ControlPlaneCertificates,
@@ -41,7 +40,6 @@ export async function createK3sSite({ hasPods, log }: K3sSiteOptions): Promise<K
   ];
   const shared = {
     ...Object.fromEntries(programs.map(([name, path]) => [`/opt/k3s/bin/${name}`, realpathSync(path)])),
-    "/opt/k3s/lib/libatomic.so.1": realpathSync(libatomicPath),
     "/opt/k3s/debian": requireDebianRoot(),
     "/opt/k3s/checkout": checkout,
   };

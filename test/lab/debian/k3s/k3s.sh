@@ -3,7 +3,7 @@
 set -eu
 export PATH="/opt/k3s/bin:/opt/k3s/debian/usr/bin:/opt/k3s/debian/usr/sbin:$PATH"
 # k3s itself needs no library of the host, but Node does.
-export LD_LIBRARY_PATH=/opt/k3s/lib
+export LD_LIBRARY_PATH=/opt/k3s/checkout/build/lib
 export CONTAINERD_ADDRESS=/run/k3s/containerd/containerd.sock CONTAINERD_NAMESPACE=k8s.io
 
 [ "${0##*/}" = k3s ] || set -- "${0##*/}" "$@"

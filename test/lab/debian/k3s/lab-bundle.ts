@@ -4,7 +4,7 @@
  */
 import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { libatomicPath, writeChecksums } from "../../../../config/release/commands.ts";
+import { writeChecksums } from "../../../../config/release/commands.ts";
 import { present } from "../../../../src/lib/assert.ts";
 import { runCommand } from "../../hosts.ts";
 import { busyboxImage, writeBusyboxArchive } from "../../kubernetes/image-store.ts";
@@ -30,6 +30,5 @@ export function writeLabBundle(directory: string): void {
   rmSync(scratch, { recursive: true });
   writeFileSync(join(directory, "images.txt"), `${busyboxImage}\n`);
   copyFileSync(present(requirePrograms(["helm"]).get("helm"), "helm"), join(directory, "helm"));
-  copyFileSync(libatomicPath, join(directory, "libatomic.so.1"));
   writeChecksums(directory, ["web.yaml"]);
 }
