@@ -67,6 +67,12 @@ function backUpWithStaleClaims(scenario: OperatorScenario): Backup {
   return backUp(scenario);
 }
 
+/** As a backup of the whole cluster. */
+const withPair = (backup: Backup, original: OperatorScenario): Backup => ({
+  ...backup,
+  objects: [asRestoredFrom("first", find(original, "GuestPair"), "snapshot"), ...backup.objects],
+});
+
 /** Skips the objects that exist, as Velero does. */
 function restore({ cluster }: OperatorScenario, { objects, volumes }: Backup): void {
   for (const object of objects.filter(({ kind, metadata }) => cluster.get(kind, metadata) === undefined)) {
@@ -303,6 +309,19 @@ describe("a backup whose ProtectedVM has missed a failover to node-b, because no
     expectProtectedWith(scenario, "node-b", newest);
   });
 
+  test("does not boot the stale replica if the GuestPair is restored too", async () => {
+    const [original, scenario] = [
+      await start(`${VMS.template}; wait 12; operator off; kill node-a; wait 5`),
+      await start(),
+    ];
+    restore(scenario, withPair(backUp(original), original));
+    await run(scenario, "wait 3; force web node-a certain; wait 24; skip 300; wait 10");
+    await expectStalled(scenario, "GenerationConflict", "--force-owner node-b");
+    expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+    await run(scenario, "force web node-b certain; wait 30");
+    expectProtectedWith(scenario, "node-b", readWrite(original, "node-b"));
+  });
+
   test("boots it after a second confirmation, and retains the newer one", async () => {
     const { scenario } = await restoreStale("original");
     await run(scenario, "force web node-a certain; wait 30");
@@ -327,6 +346,40 @@ describe("a backup whose ProtectedVM has missed a failover to node-b, because no
     expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
     const [retired] = readRetired(scenario);
     expect([retired?.["node"], retired?.["reason"], retired?.["content"]]).toEqual(["node-b", "Diverged", undefined]);
+    await run(scenario, `force web node-b certain ${readText(retired, "claim") ?? ""}; wait 40`);
+    expectProtectedWith(scenario, "node-b", newest);
+  });
+});
+
+describe("a restored image without its record, which may be the newer one,", () => {
+  /** As from a tool that saves only each volume's disk image. */
+  const withoutRecords = (backup: Backup): Backup => ({
+    ...backup,
+    volumes: backup.volumes.map((volume) => ({ ...volume, record: undefined })),
+  });
+  const UNSEEN_FAILOVER = "operator off; kill node-a; wait 5";
+  const CONFIRM = "force web node-a certain; wait 24";
+
+  test.each([
+    ["the backup's owner is confirmed twice", UNSEEN_FAILOVER, false, `${CONFIRM}; ${CONFIRM}`],
+    ["the other replica is confirmed", RUN_ALONE_ON_B, false, CONFIRM],
+    ["the GuestPair is restored too", UNSEEN_FAILOVER, true, `${CONFIRM}; skip 100`],
+    ["its node is down", UNSEEN_FAILOVER, false, `power node-b off; ${CONFIRM}; ${CONFIRM}; power node-b on`],
+    [
+      "its node is down and the GuestPair is restored",
+      UNSEEN_FAILOVER,
+      true,
+      `power node-b off; wait 45; ${CONFIRM}; power node-b on`,
+    ],
+  ])("is retained and can boot if %s", async (_, fault, hasPair, commands) => {
+    const [original, scenario] = [await start(`${VMS.template}; wait 12; ${fault}`), await start()];
+    const [backup, newest] = [withoutRecords(backUpWithStaleClaims(original)), readWrite(original, "node-b")];
+    restore(scenario, hasPair ? withPair(backup, original) : backup);
+    await run(scenario, `wait 3; ${commands}; wait 24`);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+    expect(isStored(scenario, newest)).toBe(true);
+    const [retired] = readRetired(scenario);
+    expect(retired).toMatchObject({ node: "node-b", reason: "Diverged" });
     await run(scenario, `force web node-b certain ${readText(retired, "claim") ?? ""}; wait 40`);
     expectProtectedWith(scenario, "node-b", newest);
   });

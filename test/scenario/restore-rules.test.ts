@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import type { GuestNotes } from "../../src/api/notes-schema.ts";
 import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
 import { RETIRED_VOLUMES_MAX, type RetiredNote } from "../../src/api/retired-volumes.ts";
-import { type PairView, viewPair } from "../../src/cluster/core/guest/pair-view.ts";
+import { type PairSide, type PairView, viewPair } from "../../src/cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../src/cluster/core/guest/plan-types.ts";
 import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { planLauncherPods } from "../../src/cluster/core/pair/launcher-pods.ts";
@@ -11,7 +11,7 @@ import type { GuestContext } from "../../src/cluster/core/pair/pair-spec.ts";
 import {
   findOverrideLoser,
   findRestoredCopy,
-  hasUnrecordedBackup,
+  hasUncheckedBackup,
   mayBeBackedUpCopy,
 } from "../../src/cluster/core/sides/override-loser.ts";
 import { findAnyContext } from "../../src/cluster/core/sides/pinned-context.ts";
@@ -179,10 +179,9 @@ test.each<[string, Json | null, Json | null, "boots" | "waits" | "stalls"]>([
   ["reports no content", { content: null }, {}, "waits"],
   ["has not reported", null, {}, "waits"],
   ["was blank before it got a QEMU", { ...blank, wantedShape: "standby" }, {}, "waits"],
-  ["is blank", blank, {}, "boots"],
+  ["shows neither data nor a generation", blank, {}, "waits"],
   ["is released", {}, { released: { node: "node-a", term: 4 } }, "boots"],
   ["lost a later override", {}, { restored: { at: "earlier" } }, "boots"],
-  ["came with its GuestPair", {}, { restored: { isRebuilt: null } }, "boots"],
   ["is that of a VM that has run since", {}, { otherVolumesOn: null }, "boots"],
   ["was never restored", {}, null, "boots"],
 ])("a VM whose other replica %s", (_, report, note, expected) => {
@@ -198,6 +197,20 @@ test.each<[string, Json | null, Json | null, "boots" | "waits" | "stalls"]>([
     },
   };
   expect(findRestoredBootBlocker(restore({}, {}), confirm(report, note))).toEqual(plans[expected]);
+});
+
+test.each<[string, Json | null, true | null, number, boolean]>([
+  ["with a GuestPair, before the timeout", null, null, 119_999, true],
+  ["with a GuestPair, at the timeout", null, null, 120_000, false],
+  ["with a GuestPair, after the timeout, if that has proved newer", {}, null, 120_000, true],
+  ["without a GuestPair, after the timeout", null, true, 120_000, true],
+])("whether a VM waits for the other replica %s", (...row) => {
+  const [, report, isRebuilt, elapsedMs, waits] = row;
+  const restored = restore({}, {});
+  const later = { ...restored, observed: { ...restored.observed, nowMs: Date.parse(AT) + elapsedMs } };
+  const confirmed = { ...confirm(report, { restored: { isRebuilt } }), isInSync: false };
+  expect(findRestoredBootBlocker(later, confirmed) !== undefined).toBe(waits);
+  expect(findHeldSide(later, confirmed)?.node).toBe(waits ? "node-b" : "node-a");
 });
 
 test("the boot does not wait before an engine has reported the confirmation", () => {
@@ -270,7 +283,7 @@ test.each<[string, Json, Json, string[], "is checked" | "is held" | "is not chec
   ["two Block volumes", BLOCK, BLOCK, BOTH_CLAIMS, "is held"],
   ["a Block volume, and a file system volume without data", BLOCK, {}, ["new web-disk"], "is held"],
   ["two Block volumes without data", BLOCK, BLOCK, [], "is not checked"],
-  ["a file system volume and a lost one", {}, LOST, BOTH_CLAIMS, "is not checked"],
+  ["a file system volume and a lost one", {}, LOST, BOTH_CLAIMS, "is held"],
 ])("an unselected replica with %s", (...row) => {
   const [, system, data, restoredClaims, expected] = row;
   const [restored, confirmed] = [
@@ -278,7 +291,7 @@ test.each<[string, Json, Json, string[], "is checked" | "is held" | "is not chec
     { ...confirm({}, { restoredClaims }), isInSync: false },
   ];
   const held = { "is checked": "node-b", "is held": "node-a", "is not checked": undefined };
-  expect(hasUnrecordedBackup(restored, confirmed, confirmed.sides[0])).toBe(expected === "is held");
+  expect(hasUncheckedBackup(restored, confirmed, confirmed.sides[0])).toBe(expected === "is held");
   expect(findRestoredBootBlocker(restored, confirmed) !== undefined).toBe(expected === "is checked");
   expect(findHeldSide(restored, confirmed)?.node).toBe(held[expected]);
 });
@@ -301,6 +314,8 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   ["is older, but lost a later override", {}, older, { restored: { at: "earlier" } }, "loser"],
   ["is older, but on the claim that the VM wrote to", ORIGINAL, older, {}, "loser"],
   ["accepts the primary", {}, { isRetired: null }, {}, "standby"],
+  ["accepts the primary, which has booted without the check", {}, accepting, { otherVolumesOn: null }, "loser"],
+  ["accepts the primary, but lost a later override", {}, accepting, { restored: { at: "earlier" } }, "loser"],
   ["is on a Block volume that its node calls older", BLOCK, older, {}, "loser"],
   ["is on a Block volume and accepts the primary", BLOCK, accepting, {}, "loser"],
   ["is on a Block volume and has not reported", BLOCK, null, {}, "loser"],
@@ -338,14 +353,18 @@ test("a released replica holds no side back", () => {
 
 test.each<[string, GuestNotes["launcherPods"], Json]>([
   ["gets no pod", {}, {}],
-  ["keeps its last pod", { "node-a": ["last"] }, { "node-a": ["last"] }],
-])("a held side %s, although its VMI runs", (_, launcherPods, expected) => {
+  ["keeps its last pod", { "node-b": ["last"] }, { "node-b": ["last"] }],
+])("a held owner %s, although its VMI runs", (_, launcherPods, expected) => {
   const [unnoted, running] = [{ ...view, notes: { ...view.notes, launcherPods } }, view.notes.launcherPods];
   expect(planLauncherPods(unnoted, observed.nowMs)).toEqual(running);
-  expect(planLauncherPods(unnoted, observed.nowMs, view.sides[0])).toEqual({
+  expect(planLauncherPods(unnoted, observed.nowMs, view.sides[1])).toEqual({
     ...expected,
-    "node-b": running?.["node-b"],
+    "node-a": running?.["node-a"],
   });
+});
+
+test("a held standby loses its pod, so that its agent ends its QEMU", () => {
+  expect(planLauncherPods(view, observed.nowMs, view.sides[0])).toEqual({ ...view.notes.launcherPods, "node-a": [] });
 });
 
 test("neither a missing VMI nor a foreign one gives a side a pod", () => {
@@ -444,10 +463,15 @@ test.each<[string, Json, PairView]>([
   expect(retireRestoredOrigin(restore({}, claim), pairView)).toBeUndefined();
 });
 
-type Confirmation = { readonly node?: string; readonly metadata?: Json; readonly notes?: Partial<GuestNotes> };
+type Confirmation = {
+  readonly node?: string;
+  readonly metadata?: Json;
+  readonly notes?: Partial<GuestNotes>;
+  readonly down?: string;
+};
 
 /** Plans a restore whose GuestPair has no reports yet. `node` is the one that a user has confirmed. */
-function planConfirmed({ node, metadata = {}, notes }: Confirmation): {
+function planConfirmed({ node, metadata = {}, notes, down }: Confirmation): {
   actions: string[];
   override: GuestNotes["override"];
 } {
@@ -462,10 +486,13 @@ function planConfirmed({ node, metadata = {}, notes }: Confirmation): {
   const pair = change(view.pair, { status: null });
   const stopped = { ...restored.observed, protectedVm, virtualMachine, pair, vmis: [], findVmi: () => undefined };
   const unreported = viewPair(stopped, pair);
+  const withState = (side: PairSide): PairSide =>
+    side.node === down ? change(side, { state: { unavailableSinceMs: 0 } }) : side;
+  const sides = [withState(unreported.sides[0]), withState(unreported.sides[1])] as const;
   let override: GuestNotes["override"];
   const outcome = planRestore({
     observed: stopped,
-    view: { ...unreported, notes: { ...unreported.notes, ...notes } },
+    view: { ...unreported, sides, notes: { ...unreported.notes, ...notes } },
     updatePair: (_, updated) => {
       override = updated.notes.override;
       return [];
@@ -481,6 +508,13 @@ const firstBasis = { at: "earlier", term: 2, isRebuilt: true } as const;
 test.each<[string, Confirmation, Json | undefined]>([
   ["the backup's owner", { node: "node-b" }, { term: 2 }],
   ["the other replica", { node: "node-a" }, undefined],
+  ["the backup's owner, whose peer is down", { node: "node-b", down: "node-a" }, undefined],
+  ["the backup's owner, which is down", { node: "node-b", down: "node-b" }, { term: 2 }],
+  [
+    "the owner of a rebuilt GuestPair, whose peer is down",
+    { node: "node-b", notes: rebuilt, down: "node-a" },
+    { term: 2, isRebuilt: true },
+  ],
   ["the owner of a rebuilt GuestPair", { node: "node-b", notes: rebuilt }, { term: 2, isRebuilt: true }],
   ["that owner again", { node: "node-b", notes: { override: { restored: firstBasis } } }, { term: 2, isRebuilt: true }],
   ["the backup's owner, although the GuestPair has a later one", { node: "node-b", notes: laterOwner }, { term: 2 }],

@@ -1,6 +1,7 @@
 /** Backups that are restored into a new simulated cluster with an empty quorum, and deletions that would take a last copy. */
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
+import { encodeReleaseBasis, RELEASE_VOLUMES_ANNOTATION } from "../../src/api/retired-volumes.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -8,6 +9,7 @@ import { type Json, mergeJson, readObjects, readPath, readText } from "../../src
 import { asRestored, RESTORE_ORDER } from "../fixtures/cluster/restored-object.ts";
 import { nameOf } from "./cluster.ts";
 import { OperatorScenario } from "./scenario.ts";
+import type { Volume } from "./volumes.ts";
 
 const VMS = {
   template: "apply web nodes=node-a,node-b policy=far; wait 11",
@@ -17,7 +19,7 @@ const VMS = {
 type VmKind = keyof typeof VMS;
 const KINDS = Object.keys(VMS) as VmKind[];
 const RUN_ALONE_ON_B = "power node-a off; wait 3";
-const CONFIRM = "wait 1; force web node-b certain; wait 14";
+const CONFIRM = "wait 1; force web node-b certain; wait 24";
 const DISCARD = "annotate web twinrun.dev/discard-disks true; wait 9";
 
 const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
@@ -29,8 +31,19 @@ async function start(commands = "", operatorDies = false): Promise<OperatorScena
   return scenario;
 }
 
-const backUp = ({ cluster }: OperatorScenario): readonly ClusterObject[] =>
-  RESTORE_ORDER.flatMap((kind) => cluster.listKind(kind));
+/** The volumes in the backups, by their claims. */
+const saved = new WeakMap<ClusterObject, Volume | undefined>();
+
+function backUp({ cluster }: OperatorScenario, kinds = RESTORE_ORDER): readonly ClusterObject[] {
+  const objects = kinds.flatMap((kind) => cluster.listKind(kind));
+  for (const object of objects) {
+    saved.set(
+      object,
+      cluster.volumes.list().find(({ uid }) => uid === object.metadata.uid),
+    );
+  }
+  return objects;
+}
 
 const originals = new Map<VmKind, OperatorScenario>();
 
@@ -45,8 +58,12 @@ const edit = (object: ClusterObject, metadata: Json): ClusterObject => mergeJson
 function restore({ cluster }: OperatorScenario, objects: readonly ClusterObject[]): void {
   for (const object of objects) {
     const uid = uuidOf(JSON.stringify(object.metadata));
-    cluster.put(edit(asRestored(object), { uid }));
-    cluster.volumes.restored.add(uid);
+    const restored = cluster.put(edit(asRestored(object), { uid }));
+    const volume = saved.get(object);
+    if (volume !== undefined) {
+      const { disk, content, record } = volume;
+      Object.assign(cluster.volumes.fill(restored, disk), { content, record: structuredClone(record) });
+    }
   }
 }
 
@@ -89,7 +106,7 @@ describe.each(KINDS)("a restored %s VM that ran alone on its second node", (kind
   ])("waits for a confirmation, then is the same VM: %s", async (_, order, operatorDies) => {
     const [original, scenario] = [await provideOriginal(kind), await start("", operatorDies)];
     for (const each of order) {
-      restore(scenario, original.cluster.listKind(each));
+      restore(scenario, backUp(original, [each]));
       await run(scenario, "wait 2");
     }
     expect(readCondition(scenario, "Stalled")).toMatchObject({
@@ -124,7 +141,15 @@ describe.each(KINDS)("a restored %s VM that ran alone on its second node", (kind
     expect(readStalled(scenario)).toBe("RestoreIncomplete");
     restore(scenario, backUp(original));
     await run(scenario, CONFIRM);
-    expectSameVm(scenario, original);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+    expect({ ...describeVm(scenario), claims: [] }).toEqual({ ...describeVm(original), claims: [] });
+    // Such a backup does not name the replica that ran the VM last.
+    expect(readPath(find(scenario), "status", "retiredVolumes")).toMatchObject([
+      { node: "node-a", reason: "Diverged" },
+    ]);
+    const uids = readObjects(find(scenario), "status", "retiredVolumes").map(({ uid }) => uid);
+    const release = { id: "first", basis: encodeReleaseBasis(find(scenario).metadata.uid, undefined), uids };
+    await run(scenario, `annotate web ${RELEASE_VOLUMES_ANNOTATION} ${JSON.stringify(release)}; wait 30`);
     await run(scenario, "delete web; wait 14");
     expect(scenario.names().filter((name) => /twinrun|ProtectedVM|system-/.test(name))).toEqual([]);
   });
@@ -292,18 +317,9 @@ describe("the last copy of a disk", () => {
 test.each([
   ["node-b", []],
   ["node-a", ["node-b"]],
-])("with the records of the volumes restored too, a confirmation on %s retires %j", async (node, expected) => {
+])("a confirmation on %s retires %j", async (node, expected) => {
   const [original, scenario] = [await start(`${VMS.adopted}; ${RUN_ALONE_ON_B}`), await start()];
   restore(scenario, backUp(original));
-  for (const volume of original.cluster
-    .listKind("VirtualMachineInstance")
-    .flatMap((vmi) => scenario.cluster.volumes.listOf(vmi))) {
-    const { record, content } = present(
-      original.cluster.volumes.list().find(({ claim }) => claim === volume.claim),
-      "its original",
-    );
-    Object.assign(volume, { record, content });
-  }
   await run(scenario, `wait 1; force web ${node} certain; wait 24`);
   expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
   expect(readObjects(find(scenario), "status", "retiredVolumes").map((volume) => volume["node"])).toEqual(expected);

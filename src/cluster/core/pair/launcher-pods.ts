@@ -21,7 +21,7 @@ export const listActivePods = ({ status }: Vmi, node: string): readonly string[]
 
 /**
  * A replica without a pod keeps its last uids: a QEMU can outlive its instance, and no other pod ever gets them. So does the
- * side that is `held`.
+ * side that is `held`, unless it is a standby: its QEMU must end before a primary can overwrite its volumes.
  */
 export function planLauncherPods(
   view: PairView,
@@ -30,7 +30,7 @@ export function planLauncherPods(
 ): NonNullable<GuestNotes["launcherPods"]> {
   const entries = view.sides.flatMap((side): readonly (readonly [string, readonly string[]])[] => {
     const { node, vmi } = side;
-    if (isOverdueStandby(view, side, nowMs)) {
+    if (isOverdueStandby(view, side, nowMs) || (side === held && side.report?.role === "standby")) {
       return [[node, []]];
     }
     const active = side !== held && vmi !== undefined && isReplica(vmi, view) ? listActivePods(vmi, node) : [];

@@ -13,6 +13,9 @@ import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { hasImageFile, listWritableClaims, type WritableClaim } from "./owner-volumes.ts";
 
+/** How long a VM that was restored with its GuestPair waits for the other replica's generation. */
+const CHECK_TIMEOUT_MS = 120_000;
+
 export const findLastOverride = ({ sides }: PairView): PairReport["override"] =>
   sides.flatMap(({ report }) => report?.override ?? []).toSorted((left, right) => right.term - left.term)[0];
 
@@ -29,16 +32,30 @@ export function findRestoredCopy(context: GuestContext, view: PairView): PairSid
 
 /** True if both replicas came from a backup, and the selected one continued this one when that was taken. */
 function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
-  const restored = view.notes.override?.restored;
-  if (
-    restored === undefined ||
-    // Stryker disable next-line OptionalChaining: only an override leaves a side unselected
-    restored.at !== findLastOverride(view)?.at ||
-    hasUnrecordedBackup(context, view, side)
-  ) {
-    return false;
+  const check = findBackupCheck(context, view, side);
+  return check !== undefined && isOlderThanOwner(side, check.term);
+}
+
+/**
+ * Defined while the engine of a restored side may read its generation: from the confirmation of the backup's owner until that one
+ * boots. An engine lets a primary overwrite volumes that have no generation, and only a QEMU shows whether an image has one.
+ */
+export function findBackupCheck(
+  context: GuestContext,
+  view: PairView,
+  side: PairSide,
+): { readonly term: number } | undefined {
+  const { restored, otherVolumesOn } = view.notes.override ?? {};
+  if (restored === undefined || restored.at !== findLastOverride(view)?.at) {
+    return undefined;
   }
-  return isOlderThanOwner(side, restored.term) && !hasRecordedClaim(context, view, side);
+  const isInTime = context.observed.nowMs - Date.parse(restored.at) < CHECK_TIMEOUT_MS;
+  const isAwaited = restored.isRebuilt === true || isInTime || isRefusingPrimary(side);
+  const isOpen = isAwaited && otherVolumesOn === peerOf(view, side).node;
+  // Without all its claims, a side gets no QEMU.
+  const isComplete = listWritableClaims(context, side).every(({ uid }) => uid !== undefined);
+  const hasImage = hasImageFile(context, view, side, listRestoredClaims(context, view, side));
+  return isOpen && isComplete && hasImage ? restored : undefined;
 }
 
 function isOlderThanOwner({ report }: PairSide, ownerTerm: number): boolean {
@@ -53,7 +70,7 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
     return undefined;
   }
   const isSuspect = (view.notes.inSyncTerm ?? 0) < override.term && hasRecordedClaim(context, view, side);
-  const mayBeNewer = (isSuspect && mayHaveOtherData(side, override)) || hasUnrecordedBackup(context, view, side);
+  const mayBeNewer = (isSuspect && mayHaveOtherData(side, override)) || hasUncheckedBackup(context, view, side);
   return isRefusingPrimary(side) || mayBeNewer ? side : undefined;
 }
 
@@ -66,13 +83,11 @@ function listRestoredClaims(context: GuestContext, view: PairView, side: PairSid
 }
 
 /**
- * True if the side has a backup's data without its generation, so that nothing can prove it older than the owner's. Its engine would
- * let it be overwritten. What its node has recorded may be about a later time, or about another restore.
+ * True if the side has a backup's data, and no check can prove it older than the owner's. Its engine might let it be overwritten.
+ * What its node has recorded may be about a later time, or about another restore.
  */
-export function hasUnrecordedBackup(context: GuestContext, view: PairView, side: PairSide): boolean {
-  const claims = listRestoredClaims(context, view, side);
-  return claims.length > 0 && !hasImageFile(context, view, side, claims);
-}
+export const hasUncheckedBackup = (context: GuestContext, view: PairView, side: PairSide): boolean =>
+  listRestoredClaims(context, view, side).length > 0 && findBackupCheck(context, view, side) === undefined;
 
 export const isSideReleased = ({ notes }: PairView, { node }: PairSide, term: number): boolean =>
   notes.override?.released?.node === node && notes.override.released.term === term;

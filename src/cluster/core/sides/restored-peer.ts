@@ -2,33 +2,28 @@
  * The check of the other replica before a restored VM first boots. The backup names an owner, but misses a failover that no operator
  * has seen. A file system volume has its own generation, which an engine reads once it has a QEMU, so the standby starts first.
  *
- * The check belongs to the override that confirms the restore. Any later override boots without it.
+ * The check belongs to the override that confirms the restore. Any later override boots without it, and retires the replica.
  */
 import { formatForceOwnerCommand } from "../../../api/remedies.ts";
-import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import {
+  findBackupCheck,
   findLastOverride,
   findOverrideLoser,
-  hasUnrecordedBackup,
+  hasUncheckedBackup,
   isRefusingPrimary,
   isSideReleased,
 } from "./override-loser.ts";
-import { hasImageFile, listWritableClaims } from "./owner-volumes.ts";
 import type { SidePlan } from "./side-template.ts";
 
 /** Finds the replica that the boot waits for, because it may be newer than the selected one. */
 export function findUnclearedPeer(context: GuestContext, view: PairView): PairSide | undefined {
-  const { restored, otherVolumesOn } = view.notes.override ?? {};
-  const [override, owner] = [findLastOverride(view), findOwnerSide(view)];
-  const peer = peerOf(view, owner);
-  if (restored?.isRebuilt !== true || restored.at !== override?.at || otherVolumesOn !== owner.node) {
-    return undefined;
-  }
+  const [override, peer] = [findLastOverride(view), peerOf(view, findOwnerSide(view))];
   // The operator releases a restored replica once its generation shows that the owner continues it.
-  const isCleared = isSideReleased(view, peer, override.term) || isBlank(peer);
-  return !isCleared && hasOwnGeneration(context, view, peer) ? peer : undefined;
+  const isCleared = override === undefined || isSideReleased(view, peer, override.term);
+  return isCleared || findBackupCheck(context, view, peer) === undefined ? undefined : peer;
 }
 
 /**
@@ -37,22 +32,10 @@ export function findUnclearedPeer(context: GuestContext, view: PairView): PairSi
  */
 export function findHeldSide(context: GuestContext, view: PairView): PairSide | undefined {
   const loser = findOverrideLoser(context, view);
-  if (loser !== undefined && hasUnrecordedBackup(context, view, loser)) {
+  if (loser !== undefined && hasUncheckedBackup(context, view, loser)) {
     return loser;
   }
   return findUnclearedPeer(context, view) && findOwnerSide(view);
-}
-
-function isBlank(side: PairSide): boolean {
-  const content = side.report?.content;
-  return hasExaminedVolumes(side) && content?.state === "Empty" && content.generation === undefined;
-}
-
-/** Without all its claims, a side gets no QEMU. */
-function hasOwnGeneration(context: GuestContext, view: PairView, side: PairSide): boolean {
-  const claims = listWritableClaims(context, side);
-  const isComplete = claims.every(({ uid }) => uid !== undefined);
-  return isComplete && hasImageFile(context, view, side, claims) && !hasUnrecordedBackup(context, view, side);
 }
 
 export function findRestoredBootBlocker(context: GuestContext, view: PairView): SidePlan | undefined {

@@ -22,6 +22,7 @@ import { hasJustLostPair, isPairLost } from "../../../cluster/core/guest/lost-pa
 import { wasStalled } from "../../../cluster/core/guest/recorded-state.ts";
 import { readAdoptingGuest } from "../../../cluster/core/guest/replaced-vm.ts";
 import { type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
+import { isSideDown } from "../../../cluster/core/guest/power-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { pinContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { type ClusterObject, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -310,7 +311,10 @@ function planRestoredNote(
   }
   const confirmed = { ...note, restoredClaims: listRestoredUids(context, view) };
   const basis = { term: owner.term, isRebuilt: isRebuilt(context.observed, view) || note?.restored?.isRebuilt };
-  return request.node === owner.node ? { ...confirmed, restored: { at: request.at, ...basis } } : confirmed;
+  // A VM that was restored with its GuestPair does not wait for a node that is down.
+  const isPeerDown = view.sides.some((side) => side.node !== request.node && isSideDown(side));
+  const checksPeer = request.node === owner.node && (basis.isRebuilt === true || !isPeerDown);
+  return checksPeer ? { ...confirmed, restored: { at: request.at, ...basis } } : confirmed;
 }
 
 /** True if only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are those that the VM wrote to. */
