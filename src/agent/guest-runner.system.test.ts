@@ -2,8 +2,10 @@ import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { createInterface } from "node:readline";
 import { nodeRecordPathOf, volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import { fileURLToPath } from "node:url";
 import { type ReceivedMessage, until } from "../../test/fixtures/replication/agent-host.ts";
@@ -185,6 +187,38 @@ test.each([
     expect(await exited).toEqual([null, signal]);
   },
 );
+
+test("a standby's QEMU is killed if its pod was withdrawn before its engine has reported", async () => {
+  const qemu = spawn("sleep", ["60"]);
+  const exited = once(qemu, "exit");
+  const found = { ...readIdentity(qemu.pid ?? 0), startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+  const adopt: GuestLauncher["adopt"] = (assignment) => Promise.resolve({ ...assignment, found });
+  const runner = await startRunner({ adopt }, buildAssignment({ launcherPods: [] }));
+  await sendFromEngine({ tag: "report", report: buildReport({ role: "standby", state: "waiting" }) });
+  await until("it has reported", () => runner.readStatus().report?.state === "waiting" || undefined);
+  qemu.kill("SIGTERM");
+  expect(await exited).toEqual([null, "SIGKILL"]);
+});
+
+test.each([
+  { launcherPods: [], killsCount: 1 },
+  { launcherPods: ["pod"], killsCount: 0 },
+])("a new agent gives its engine a waiting QEMU only if it has a pod: $launcherPods", async (row) => {
+  const monitor = createServer((socket) => {
+    socket.on("error", ignore).write(`${JSON.stringify({ QMP: { version: {}, capabilities: [] } })}\n`);
+    createInterface({ input: socket }).on("line", (line) => {
+      const { id } = JSON.parse(line) as { id?: unknown };
+      socket.write(`${JSON.stringify({ id, return: { status: "inmigrate", running: false } })}\n`);
+    });
+  }).listen(pathOf("qmp"));
+  await once(monitor, "listening");
+  const found = { startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+  const kill = jest.fn<GuestLauncher["kill"]>().mockResolvedValue();
+  const adopt: GuestLauncher["adopt"] = (assignment) => Promise.resolve({ ...assignment, found });
+  await startRunner({ adopt, kill }, buildAssignment({ launcherPods: row.launcherPods }));
+  monitor.close();
+  expect(kill).toHaveBeenCalledTimes(row.killsCount);
+});
 
 const powered = (state: "Running" | "Off", cycle: number): GuestAssignment =>
   buildAssignment({ power: { state, cycle } });

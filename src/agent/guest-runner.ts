@@ -256,10 +256,16 @@ export class GuestRunner {
     const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims, cd } = assignment;
     this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims, cd });
     this.#supervisor.reconcilePower();
-    if (assignment.launcherPods?.length === 0 && isIdleStandby(this.#supervisor.report)) {
-      this.#supply.fail(); // Its VMI was deleted; see launcher-pods.ts.
-    }
+    this.#endWithdrawnStandby();
     this.#reconcileMigration();
+  }
+
+  /** Its VMI was deleted, or its volumes must not be overwritten; see launcher-pods.ts. */
+  #endWithdrawnStandby(): void {
+    const isWithdrawn = this.#assignment.launcherPods?.length === 0;
+    if (isWithdrawn && isIdleStandby(this.#supervisor.report) && !this.#supply.wasKilledOnRequest) {
+      this.#supply.fail();
+    }
   }
 
   /** Starts the engine once the migration allows it. An engine without a guest is stopped if a migration is requested later. */
@@ -460,6 +466,7 @@ export class GuestRunner {
     switch (message.tag) {
       case "report":
         this.#supervisor.report = message.report;
+        this.#endWithdrawnStandby();
         if (this.#siteFailover.beginFailback()) {
           return;
         }

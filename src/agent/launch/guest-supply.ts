@@ -133,12 +133,12 @@ export class GuestSupply {
   }
 
   /**
-   * Kills a waiting standby QEMU with outdated disks or arguments. Call before starting an engine, which treats such a
-   * QEMU as new. Resolves after all previously queued operations.
+   * Kills a waiting standby QEMU with outdated disks or arguments, or whose pod was withdrawn. Call before starting an engine, which
+   * treats such a QEMU as new. Resolves after all previously queued operations.
    */
   discardOutdatedStandby(): Promise<void> {
     return this.#enqueue(async () => {
-      if (this.hasPendingChange) {
+      if (this.hasPendingChange || this.#options.assignment().launcherPods?.length === 0) {
         await this.#killIfWaiting("the assignment has changed");
       }
     });
