@@ -564,6 +564,7 @@ export class SimulatedAgents {
     this.#watchPort(pair, node, side);
     const record = this.#records.get(pair.spec.guest);
     this.#killWrongShape(pair, node, side);
+    this.#killWithdrawnStandby(pair, node, side);
     if (side.power?.state === "Off") {
       this.#powerOff(pair, node, side);
     } else if ((this.migrators.report(pair, node)?.phase ?? "Moved") !== "Moved") {
@@ -584,6 +585,17 @@ export class SimulatedAgents {
   /** The operator does not delete the VMI of a replica that reports itself as the primary. */
   #killWrongShape(pair: GuestPair, node: string, { wanted, role }: Side): void {
     if (role === "primary" && wanted === "primary" && this.#findQemu(pair, node)?.shape === "standby") {
+      this.#kill(pair, node);
+    }
+  }
+
+  /** See `#endWithdrawnStandby` in agent/guest-runner.ts. */
+  #killWithdrawnStandby(pair: GuestPair, node: string, side: Side): void {
+    if (
+      side.role === "standby" &&
+      side.state !== "asking" &&
+      assign(pair, node).assignment.launcherPods?.length === 0
+    ) {
       this.#kill(pair, node);
     }
   }

@@ -1,6 +1,7 @@
 /** Backups of a VM's namespace alone, which lack the GuestPair, and are restored into a cluster with an empty quorum. */
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
+import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
@@ -351,12 +352,13 @@ describe("a backup whose ProtectedVM has missed a failover to node-b, because no
   });
 });
 
+/** As from a tool that saves only each volume's disk image. */
+const withoutRecords = (backup: Backup): Backup => ({
+  ...backup,
+  volumes: backup.volumes.map((volume) => ({ ...volume, record: undefined })),
+});
+
 describe("a restored image without its record, which may be the newer one,", () => {
-  /** As from a tool that saves only each volume's disk image. */
-  const withoutRecords = (backup: Backup): Backup => ({
-    ...backup,
-    volumes: backup.volumes.map((volume) => ({ ...volume, record: undefined })),
-  });
   const UNSEEN_FAILOVER = "operator off; kill node-a; wait 5";
   const CONFIRM = "force web node-a certain; wait 24";
 
@@ -370,6 +372,19 @@ describe("a restored image without its record, which may be the newer one,", () 
       UNSEEN_FAILOVER,
       true,
       `power node-b off; wait 45; ${CONFIRM}; power node-b on`,
+    ],
+    [
+      "the operator stops as the VM boots",
+      UNSEEN_FAILOVER,
+      false,
+      `${CONFIRM}; force web node-a certain; wait 3; operator off; wait 15; operator on`,
+    ],
+    [
+      "its agent takes the QEMU of the check only after the boot",
+      UNSEEN_FAILOVER,
+      false,
+      "force web node-a certain; wait 4; crash-agent node-b; wait 5; force web node-a certain; wait 3; " +
+        "operator off; agent node-b on; wait 15; operator on",
     ],
   ])("is retained and can boot if %s", async (_, fault, hasPair, commands) => {
     const [original, scenario] = [await start(`${VMS.template}; wait 12; ${fault}`), await start()];
@@ -437,6 +452,54 @@ test("a restored VM waits for the check of the other replica, until it is confir
   expect(JSON.stringify(readPath(find(scenario), "status", "conditions"))).toContain("--force-owner node-a");
   await run(scenario, "force web node-a certain; wait 10");
   expect(scenario.cluster.volumes.listRunning()).toHaveLength(1);
+});
+
+describe("a VM that is restored with its GuestPair", () => {
+  /** From a workstation whose clock is wrong. */
+  function confirmWithSkew({ cluster }: OperatorScenario, skewMs: number): void {
+    const at = new Date(cluster.nowMs + skewMs).toISOString();
+    const request = encodeOverrideRequest({ who: "admin", node: "node-a", why: "restore", at, isCertain: true });
+    const annotations = { [requestAnnotations.forceOwner]: request };
+    cluster.patch("ProtectedVM", { namespace: "shop", name: "web" }, { metadata: { annotations } });
+  }
+
+  test("gets the user's omitted claim, although its node is down at the confirmation", async () => {
+    const [original, scenario] = [await start(`${VMS.imported}; wait 12; ${RUN_ALONE_ON_B}`), await start()];
+    restore(scenario, withPair(backUp(original), original));
+    await run(scenario, "power node-a off; wait 15; force web node-b certain; wait 12; power node-a on; wait 24");
+    expectProtectedWith(scenario, "node-b", readWrite(original, "node-b"));
+  });
+
+  test("does not boot the stale replica if the confirmation's time is in the past", async () => {
+    const original = await start(`${VMS.template}; wait 12; operator off; kill node-a; wait 5`);
+    const scenario = await start();
+    restore(scenario, withPair(backUp(original), original));
+    await run(scenario, "wait 3");
+    confirmWithSkew(scenario, -180_000);
+    await run(scenario, "wait 12");
+    await expectStalled(scenario, "GenerationConflict", "--force-owner node-b");
+  });
+
+  test("waits only two minutes if the confirmation's time is in the future", async () => {
+    const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+    restore(scenario, withPair(withoutRecords(backUp(original)), original));
+    await run(scenario, "wait 3");
+    confirmWithSkew(scenario, 3_600_000);
+    await run(scenario, "wait 12");
+    expect(scenario.cluster.volumes.listRunning()).toEqual([]);
+    await run(scenario, "skip 110; wait 12");
+    expect(scenario.cluster.volumes.listRunning()).toHaveLength(1);
+  });
+
+  test("waits only two minutes for the standby of a later term than its objects have", async () => {
+    const [original, scenario] = [await start(`${VMS.template}; wait 12`), await start()];
+    const { objects } = withPair(backUp(original), original);
+    await run(original, `${FAIL_OVER}; kill node-b; wait 15`);
+    restore(scenario, { ...backUp(original), objects });
+    await run(scenario, "wait 3; force web node-a certain; wait 12; skip 110; wait 24");
+    expectProtectedWith(scenario, "node-a", readWrite(original, "node-a"));
+    expect(readRetired(scenario)).toMatchObject([{ node: "node-b", reason: "Diverged" }]);
+  });
 });
 
 describe("a VirtualMachine that a user starts before its restore is confirmed", () => {

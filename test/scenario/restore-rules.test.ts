@@ -153,6 +153,7 @@ test.each<[string, Json, Partial<PairView>, boolean]>([
 });
 
 const AT = "2026-11-27T12:00:00Z";
+const checkUntil = "2026-11-27T12:02:00.000Z";
 
 /** The restore is confirmed for node-b, which the backup names as the owner of term 2. The patches are for node-a and the note. */
 function confirm(report: Json | null, note: Json | null = {}): PairView {
@@ -203,14 +204,29 @@ test.each<[string, Json | null, true | null, number, boolean]>([
   ["with a GuestPair, before the timeout", null, null, 119_999, true],
   ["with a GuestPair, at the timeout", null, null, 120_000, false],
   ["with a GuestPair, after the timeout, if that has proved newer", {}, null, 120_000, true],
+  [
+    "with a GuestPair, after the timeout, if that was a later standby",
+    withGeneration({ isOwner: false }),
+    null,
+    120_000,
+    false,
+  ],
   ["without a GuestPair, after the timeout", null, true, 120_000, true],
 ])("whether a VM waits for the other replica %s", (...row) => {
   const [, report, isRebuilt, elapsedMs, waits] = row;
   const restored = restore({}, {});
   const later = { ...restored, observed: { ...restored.observed, nowMs: Date.parse(AT) + elapsedMs } };
-  const confirmed = { ...confirm(report, { restored: { isRebuilt } }), isInSync: false };
+  const confirmed = { ...confirm(report, { restored: { isRebuilt, checkUntil } }), isInSync: false };
   expect(findRestoredBootBlocker(later, confirmed) !== undefined).toBe(waits);
   expect(findHeldSide(later, confirmed)?.node).toBe(waits ? "node-b" : "node-a");
+});
+
+test.each([
+  ["newer", {}],
+  ["older", withGeneration({ term: 1 })],
+])("a replica whose node was down at the confirmation is held, although its last report calls it %s", (_, report) => {
+  const confirmed = { ...confirm(report, { restored: { isRebuilt: null } }), isInSync: false };
+  expect(findHeldSide(restore({}, {}), confirmed)?.node).toBe("node-a");
 });
 
 test("the boot does not wait before an engine has reported the confirmation", () => {
@@ -363,8 +379,10 @@ test.each<[string, GuestNotes["launcherPods"], Json]>([
   });
 });
 
-test("a held standby loses its pod, so that its agent ends its QEMU", () => {
-  expect(planLauncherPods(view, observed.nowMs, view.sides[0])).toEqual({ ...view.notes.launcherPods, "node-a": [] });
+test.each(["standby", "starting"])("a held peer loses its pod in the role %s, so that it has no QEMU", (role) => {
+  const peer = change(view.sides[0], { report: { role } });
+  const pods = planLauncherPods({ ...view, sides: [peer, view.sides[1]] }, observed.nowMs, peer);
+  expect(pods).toEqual({ ...view.notes.launcherPods, "node-a": [] });
 });
 
 test("neither a missing VMI nor a foreign one gives a side a pod", () => {
@@ -501,6 +519,7 @@ function planConfirmed({ node, metadata = {}, notes, down }: Confirmation): {
   return { actions: present(outcome?.actions, "a plan").map(({ tag }) => tag), override };
 }
 
+const deadline = new Date(observed.nowMs + 120_000).toISOString();
 const rebuilt = { isPending: true } as const;
 const laterOwner = { owner: { node: "node-a", term: 3 } };
 const firstBasis = { at: "earlier", term: 2, isRebuilt: true } as const;
@@ -508,12 +527,22 @@ const firstBasis = { at: "earlier", term: 2, isRebuilt: true } as const;
 test.each<[string, Confirmation, Json | undefined]>([
   ["the backup's owner", { node: "node-b" }, { term: 2 }],
   ["the other replica", { node: "node-a" }, undefined],
-  ["the backup's owner, whose peer is down", { node: "node-b", down: "node-a" }, undefined],
+  ["the backup's owner, whose peer is down", { node: "node-b", down: "node-a" }, { term: 2, checkUntil: undefined }],
+  [
+    "the backup's owner, in a later plan",
+    { node: "node-b", notes: { override: { restored: { at: AT, term: 2, checkUntil } } } },
+    { term: 2, checkUntil },
+  ],
+  [
+    "the backup's owner, after an earlier one",
+    { node: "node-b", notes: { override: { restored: { at: "earlier", term: 2, checkUntil } } } },
+    { term: 2 },
+  ],
   ["the backup's owner, which is down", { node: "node-b", down: "node-b" }, { term: 2 }],
   [
     "the owner of a rebuilt GuestPair, whose peer is down",
     { node: "node-b", notes: rebuilt, down: "node-a" },
-    { term: 2, isRebuilt: true },
+    { term: 2, isRebuilt: true, checkUntil: undefined },
   ],
   ["the owner of a rebuilt GuestPair", { node: "node-b", notes: rebuilt }, { term: 2, isRebuilt: true }],
   ["that owner again", { node: "node-b", notes: { override: { restored: firstBasis } } }, { term: 2, isRebuilt: true }],
@@ -531,13 +560,13 @@ test.each<[string, Confirmation, Json | undefined]>([
   ],
 ])("the proof that the peer is older, after a confirmation of %s", (_, confirmation, basis) => {
   const { override } = planConfirmed(confirmation);
-  expect(override?.restored).toEqual(basis && { at: AT, ...basis });
+  expect(override?.restored).toEqual(basis && { at: AT, checkUntil: deadline, ...basis });
   expect(override).toMatchObject({ otherVolumesOn: confirmation.node, restoredClaims: ["new web-disk", STANDBY_UID] });
 });
 
 test("the restored claims are recorded even if the backup has no record of its claims", () => {
   expect(planConfirmed({ node: "node-b", notes: { claims: undefined } }).override).toEqual({
-    restored: { at: AT, term: 2 },
+    restored: { at: AT, term: 2, checkUntil: deadline },
     restoredClaims: ["new web-disk", STANDBY_UID],
   });
 });

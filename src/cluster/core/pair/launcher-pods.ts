@@ -7,6 +7,7 @@
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 
@@ -21,7 +22,7 @@ export const listActivePods = ({ status }: Vmi, node: string): readonly string[]
 
 /**
  * A replica without a pod keeps its last uids: a QEMU can outlive its instance, and no other pod ever gets them. So does the
- * side that is `held`, unless it is a standby: its QEMU must end before a primary can overwrite its volumes.
+ * side that is `held`, unless it is or may become a standby: it must have no QEMU when a primary can overwrite its volumes.
  */
 export function planLauncherPods(
   view: PairView,
@@ -30,7 +31,7 @@ export function planLauncherPods(
 ): NonNullable<GuestNotes["launcherPods"]> {
   const entries = view.sides.flatMap((side): readonly (readonly [string, readonly string[]])[] => {
     const { node, vmi } = side;
-    if (isOverdueStandby(view, side, nowMs) || (side === held && side.report?.role === "standby")) {
+    if (isOverdueStandby(view, side, nowMs) || (side === held && side !== findOwnerSide(view))) {
       return [[node, []]];
     }
     const active = side !== held && vmi !== undefined && isReplica(vmi, view) ? listActivePods(vmi, node) : [];

@@ -13,9 +13,6 @@ import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { hasImageFile, listWritableClaims, type WritableClaim } from "./owner-volumes.ts";
 
-/** How long a VM that was restored with its GuestPair waits for the other replica's generation. */
-const CHECK_TIMEOUT_MS = 120_000;
-
 export const findLastOverride = ({ sides }: PairView): PairReport["override"] =>
   sides.flatMap(({ report }) => report?.override ?? []).toSorted((left, right) => right.term - left.term)[0];
 
@@ -49,13 +46,22 @@ export function findBackupCheck(
   if (restored === undefined || restored.at !== findLastOverride(view)?.at) {
     return undefined;
   }
-  const isInTime = context.observed.nowMs - Date.parse(restored.at) < CHECK_TIMEOUT_MS;
-  const isAwaited = restored.isRebuilt === true || isInTime || isRefusingPrimary(side);
+  const { isRebuilt, checkUntil, term } = restored;
+  const isAwaited =
+    isRebuilt === true ||
+    (checkUntil !== undefined && (context.observed.nowMs < Date.parse(checkUntil) || hasProvedNewer(side, term)));
   const isOpen = isAwaited && otherVolumesOn === peerOf(view, side).node;
   // Without all its claims, a side gets no QEMU.
   const isComplete = listWritableClaims(context, side).every(({ uid }) => uid !== undefined);
   const hasImage = hasImageFile(context, view, side, listRestoredClaims(context, view, side));
   return isOpen && isComplete && hasImage ? restored : undefined;
+}
+
+/** True if the side ran the VM after the backup's owner. Until an engine refuses its primary, it may report its node's generation. */
+export function hasProvedNewer(side: PairSide, ownerTerm: number): boolean {
+  // Stryker disable next-line OptionalChaining: a side that refuses has a report with a generation
+  const generation = isRefusingPrimary(side) ? side.report?.content?.generation : undefined;
+  return generation?.isOwner === true && generation.term >= ownerTerm;
 }
 
 function isOlderThanOwner({ report }: PairSide, ownerTerm: number): boolean {

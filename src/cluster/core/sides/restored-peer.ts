@@ -12,8 +12,8 @@ import {
   findBackupCheck,
   findLastOverride,
   findOverrideLoser,
+  hasProvedNewer,
   hasUncheckedBackup,
-  isRefusingPrimary,
   isSideReleased,
 } from "./override-loser.ts";
 import type { SidePlan } from "./side-template.ts";
@@ -45,14 +45,11 @@ export function findRestoredBootBlocker(context: GuestContext, view: PairView): 
   }
   const { node } = peerOf(view, peer);
   const select = (each: string): string => formatForceOwnerCommand(context.identity, each, { mayPeerBeUp: true });
-  // Until an engine refuses its primary, the generation that it reports may be its node's.
-  // Stryker disable OptionalChaining: a peer that refuses has a report, and one that is not cleared has a note
-  const generation = isRefusingPrimary(peer) ? peer.report?.content?.generation : undefined;
-  if (generation?.isOwner !== true || generation.term < (view.notes.override?.restored?.term ?? 0)) {
+  // Stryker disable next-line OptionalChaining: a peer that is not cleared has a note
+  if (!hasProvedNewer(peer, view.notes.override?.restored?.term ?? 0)) {
     const waitsFor = `the restored volumes on ${peer.node} to show that they are not newer; to boot without that, run ${select(node)}`;
     return { actions: [], waitsFor };
   }
-  // Stryker restore OptionalChaining
   const message =
     `the restored volumes on ${peer.node} ran the VM after a failover that the backup's ProtectedVM has missed. Boot it there: ` +
     `${select(peer.node)}. To boot the stale ones on ${node} instead, run the same command with that node`;

@@ -310,11 +310,29 @@ function planRestoredNote(
     return note;
   }
   const confirmed = { ...note, restoredClaims: listRestoredUids(context, view) };
-  const basis = { term: owner.term, isRebuilt: isRebuilt(context.observed, view) || note?.restored?.isRebuilt };
-  // A VM that was restored with its GuestPair does not wait for a node that is down.
-  const isPeerDown = view.sides.some((side) => side.node !== request.node && isSideDown(side));
-  const checksPeer = request.node === owner.node && (basis.isRebuilt === true || !isPeerDown);
-  return checksPeer ? { ...confirmed, restored: { at: request.at, ...basis } } : confirmed;
+  const restored = {
+    at: request.at,
+    term: owner.term,
+    isRebuilt: isRebuilt(context.observed, view) || note?.restored?.isRebuilt,
+    checkUntil: planCheckDeadline(context.observed, view, request),
+  };
+  return request.node === owner.node ? { ...confirmed, restored } : confirmed;
+}
+
+/** How long a VM that was restored with its GuestPair waits for the other replica's generation. */
+const CHECK_TIMEOUT_MS = 120_000;
+
+/** Undefined if the other replica's node is down. The request's own time is that of the user's clock. */
+function planCheckDeadline(
+  { nowMs }: Observed,
+  { notes, sides }: PairView,
+  request: OverrideRequest,
+): string | undefined {
+  if (sides.some((side) => side.node !== request.node && isSideDown(side))) {
+    return undefined;
+  }
+  const { at, checkUntil } = notes.override?.restored ?? {};
+  return (at === request.at ? checkUntil : undefined) ?? new Date(nowMs + CHECK_TIMEOUT_MS).toISOString();
 }
 
 /** True if only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are those that the VM wrote to. */
