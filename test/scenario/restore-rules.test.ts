@@ -233,6 +233,10 @@ test("the boot does not wait before an engine has reported the confirmation", ()
   expect(findRestoredBootBlocker(restore({}, {}), { ...confirm({}), sides: view.sides })).toBeUndefined();
 });
 
+test("no check is open before an engine has reported the confirmation", () => {
+  expect(hasUncheckedBackup(restore({}, {}), { ...confirm({}), sides: view.sides }, view.sides[0])).toBe(true);
+});
+
 function restoreWithTpm(claimPatch: Json): GuestContext {
   const restored = restore({}, claimPatch);
   const source = change(restored.source, { spec: { domain: { devices: { tpm: { persistent: true } } } } });
