@@ -35,6 +35,7 @@ import { basename, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { cachePath, lockFile } from "../images.ts";
+import { nodeOf } from "../release-node.ts";
 import { writeDockerArchive, writeTar } from "./docker-archive.ts";
 import { provideImageShim } from "./image-shim.ts";
 import { requireDebianRoot, requirePrograms } from "./programs.ts";
@@ -144,7 +145,7 @@ function listRuntimeFiles(binary: string): string[] {
   return [binary, ...[...output.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "")];
 }
 
-const findNode = (): string => realpathSync(join(checkout, "node_modules/.bin/node"));
+const findNode = (): string => realpathSync(nodeOf(checkout));
 const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "etcd");
 const listEtcdFiles = (): string[] => [...new Set([findEtcd(), "/usr/bin/etcdctl"].flatMap(listRuntimeFiles))];
 const listDiskTools = (): string[] => [

@@ -14,7 +14,7 @@ if [ "${TWINRUN_IN_NAMESPACE:-}" != yes ]; then
 fi
 
 installed=(systemd-sysv dbus ifupdown iproute2 nftables iptables procps iputils-ping ca-certificates qemu-system-x86 qemu-utils)
-offered=(curl libatomic1 bridge-utils systemd-timesyncd chrony)
+offered=(curl bridge-utils systemd-timesyncd chrony)
 mirror=$("$here/../../debian-mirror.sh")
 
 run_logged() {
