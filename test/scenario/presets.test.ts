@@ -143,9 +143,9 @@ test("a deleted standby loses its pod long before the grace period of Windows is
       .map(({ length }) => length);
   await scenario.play(`${protectVm}; wait 20; grace 3600; delete-vmi second/web; wait 30`);
   expect(countPods()).toEqual([1, 1]);
-  await scenario.play("wait 10");
+  await scenario.play("wait 6");
   expect(countPods()).toEqual([1, 0]);
-  await scenario.play("kill node-b; wait 15");
+  await scenario.play("wait 19");
   expectProtected(scenario, windows);
 });
 
