@@ -188,6 +188,30 @@ test.each([
   },
 );
 
+test.each([
+  { isRetired: true, instance: "successor", signal: "SIGKILL" },
+  { isRetired: true, instance: "first", signal: "SIGTERM" },
+  { isRetired: undefined, instance: "successor", signal: "SIGTERM" },
+] as const)(
+  "a standby's QEMU gives way to another instance only if it is retired: $isRetired, $instance",
+  async ({ isRetired, instance, signal }) => {
+    const qemu = spawn("sleep", ["60"]);
+    const exited = once(qemu, "exit");
+    const found = { ...readIdentity(qemu.pid ?? 0), startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+    const inPod = (name: string): GuestAssignment =>
+      buildAssignment({ qemu: { tag: "pod", namespace: "shop", instance: name }, launcherPods: [name] });
+    const adopt: GuestLauncher["adopt"] = (assignment) => Promise.resolve({ ...assignment, found });
+    const runner = await startRunner({ adopt }, inPod("first"));
+    const report = buildReport({ role: "standby", state: "waiting", ...(isRetired && { isRetired }) });
+    await sendFromEngine({ tag: "report", report });
+    await until("it has reported", () => runner.readStatus().report?.state === "waiting" || undefined);
+    runner.awaitNextStart(inPod(instance));
+    await until("the engine has the assignment", () => listReceived("retuned")[0]);
+    qemu.kill("SIGTERM");
+    expect(await exited).toEqual([null, signal]);
+  },
+);
+
 test("a standby's QEMU is killed if its pod was withdrawn before its engine has reported", async () => {
   const qemu = spawn("sleep", ["60"]);
   const exited = once(qemu, "exit");

@@ -260,10 +260,15 @@ export class GuestRunner {
     this.#reconcileMigration();
   }
 
-  /** Its VMI was deleted, or its volumes must not be overwritten; see launcher-pods.ts. */
+  /**
+   * Ends a standby that has lost its pod (launcher-pods.ts), or a retired one that has a successor. That would otherwise stay for the
+   * VM's grace period, and the operator would take its reports for the successor's.
+   */
   #endWithdrawnStandby(): void {
-    const isWithdrawn = this.#assignment.launcherPods?.length === 0;
-    if (isWithdrawn && isIdleStandby(this.#supervisor.report) && !this.#supply.wasKilledOnRequest) {
+    const { report } = this.#supervisor;
+    const { launcherPods } = this.#assignment;
+    const isSucceeded = launcherPods !== undefined && report?.isRetired === true && this.#supply.hasPendingChange;
+    if ((launcherPods?.length === 0 || isSucceeded) && isIdleStandby(report) && !this.#supply.wasKilledOnRequest) {
       this.#supply.fail();
     }
   }
