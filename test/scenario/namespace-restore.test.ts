@@ -442,6 +442,24 @@ describe("a restore to the original nodes", () => {
     expectProtectedWith(scenario, "node-a", newest);
     expect(readRetired(scenario)).toMatchObject(retired);
   });
+
+  test.each(["template", "adopted", "imported"] as const)(
+    "retires nothing if the stale claim is not in the backup (%s)",
+    async (kind) => {
+      const scenario = await start(
+        `${VMS[kind]}; wait 12; spec web {"failover":{"reprotect":"Manual"}}; wait 1; ${FAIL_OVER}`,
+      );
+      const [backup, newest] = [backUp(scenario), readWrite(scenario, "node-b")];
+      await run(scenario, "annotate web twinrun.dev/discard-disks true; delete web; wait 30");
+      ["VirtualMachine", "DataVolume", CLAIM]
+        .flatMap((each) => scenario.cluster.listKind(each))
+        .forEach((object) => scenario.cluster.erase(object.kind, object.metadata));
+      restore(scenario, changeObjects(backup, "ProtectedVM", { spec: { failover: { reprotect: "Automatic" } } }));
+      await run(scenario, "wait 3; force web node-b certain; wait 30");
+      expectProtectedWith(scenario, "node-b", newest);
+      expect(readRetired(scenario)).toEqual([]);
+    },
+  );
 });
 
 test("a restored VM waits for the check of the other replica, until it is confirmed again", async () => {

@@ -328,6 +328,9 @@ const released = { released: { node: "node-a", term: 4 } };
 /** A loser keeps its volumes and gets new ones. The engine of a released copy, or of a standby, lets them be overwritten. */
 test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "standby"]>([
   ["is older than the backup's owner", {}, older, {}, "released copy"],
+  // A new volume matches its node's record of a disk that the VM never wrote to.
+  ["is older, on a new claim", {}, older, { restoredClaims: ["other"], otherVolumesOn: null }, "released copy"],
+  ["is older, but reports only after the boot", {}, older, { otherVolumesOn: null }, "loser"],
   ["is as new as the backup's owner", {}, withGeneration({ term: 2 }), {}, "loser"],
   ["is older, but was never restored", {}, older, null, "loser"],
   ["is older, but the backup's owner was not confirmed", {}, older, { restored: null }, "loser"],

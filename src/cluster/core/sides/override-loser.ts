@@ -2,6 +2,7 @@
  * The loser of an override: the side that was not selected, and may have data that the selected one lacks. Its engine refuses
  * the primary too, but an engine needs a running VMI to do so, and one of an earlier release does not.
  */
+import type { GuestNotes } from "../../../api/notes-schema.ts";
 import { DISCARD_DISKS_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
 import { isRetiredBy } from "../../../replication/core/generation.ts";
@@ -27,10 +28,19 @@ export function findRestoredCopy(context: GuestContext, view: PairView): PairSid
   return side !== undefined && isRestoredCopy(context, view, side) ? side : undefined;
 }
 
-/** True if both replicas came from a backup, and the selected one continued this one when that was taken. */
+/** True if the selected replica came from a backup, and continued this one when that was taken. */
 function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
-  const check = findBackupCheck(context, view, side);
-  return check !== undefined && isOlderThanOwner(side, check.term);
+  const restored = findConfirmation(view);
+  if (restored === undefined || hasUncheckedBackup(context, view, side)) {
+    return false;
+  }
+  return isOlderThanOwner(side, restored.term) && !hasRecordedClaim(context, view, side);
+}
+
+/** Defined if the last override has confirmed a restore on the backup's owner. */
+function findConfirmation(view: PairView): NonNullable<GuestNotes["override"]>["restored"] {
+  const restored = view.notes.override?.restored;
+  return restored?.at === findLastOverride(view)?.at ? restored : undefined;
 }
 
 /**
@@ -42,15 +52,15 @@ export function findBackupCheck(
   view: PairView,
   side: PairSide,
 ): { readonly term: number } | undefined {
-  const { restored, otherVolumesOn } = view.notes.override ?? {};
-  if (restored === undefined || restored.at !== findLastOverride(view)?.at) {
+  const restored = findConfirmation(view);
+  if (restored === undefined) {
     return undefined;
   }
   const { isRebuilt, checkUntil, term } = restored;
   const isAwaited =
     isRebuilt === true ||
     (checkUntil !== undefined && (context.observed.nowMs < Date.parse(checkUntil) || hasProvedNewer(side, term)));
-  const isOpen = isAwaited && otherVolumesOn === peerOf(view, side).node;
+  const isOpen = isAwaited && view.notes.override?.otherVolumesOn === peerOf(view, side).node;
   // Without all its claims, a side gets no QEMU.
   const isComplete = listWritableClaims(context, side).every(({ uid }) => uid !== undefined);
   const hasImage = hasImageFile(context, view, side, listRestoredClaims(context, view, side));
