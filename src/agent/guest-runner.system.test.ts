@@ -188,6 +188,9 @@ test.each([
   },
 );
 
+const inPod = (name: string): GuestAssignment =>
+  buildAssignment({ qemu: { tag: "pod", namespace: "shop", instance: name }, launcherPods: [name] });
+
 test.each([
   { isRetired: true, instance: "successor", signal: "SIGKILL" },
   { isRetired: true, instance: "first", signal: "SIGTERM" },
@@ -198,8 +201,6 @@ test.each([
     const qemu = spawn("sleep", ["60"]);
     const exited = once(qemu, "exit");
     const found = { ...readIdentity(qemu.pid ?? 0), startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
-    const inPod = (name: string): GuestAssignment =>
-      buildAssignment({ qemu: { tag: "pod", namespace: "shop", instance: name }, launcherPods: [name] });
     const adopt: GuestLauncher["adopt"] = (assignment) => Promise.resolve({ ...assignment, found });
     const runner = await startRunner({ adopt }, inPod("first"));
     const report = buildReport({ role: "standby", state: "waiting", ...(isRetired && { isRetired }) });
@@ -211,6 +212,22 @@ test.each([
     expect(await exited).toEqual([null, signal]);
   },
 );
+
+test.each([
+  { instance: "successor", enginesCount: 2, startsCount: 0 },
+  { instance: "first", enginesCount: 1, startsCount: 1 },
+])("an engine gets a new QEMU only in the instance whose volumes it knows: $instance", async (row) => {
+  const found = { startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+  const launch = (assignment: GuestAssignment) => Promise.resolve({ ...assignment, found });
+  const start = jest.fn(launch);
+  const runner = await startRunner({ adopt: launch, start }, inPod("first"));
+  runner.awaitNextStart(inPod(row.instance));
+  await sendFromEngine({ tag: "guestWanted", as: "standby", fresh: true });
+  await until("the agent has responded", () => listReceived("guestFound")[0] ?? listReceived("configure")[1]);
+  expect(start).toHaveBeenCalledTimes(row.startsCount);
+  expect(listReceived("configure")).toHaveLength(row.enginesCount);
+  expect(listReceived("configure").at(-1)).toMatchObject({ config: { qemu: { instance: row.instance } } });
+});
 
 test("a standby's QEMU is killed if its pod was withdrawn before its engine has reported", async () => {
   const qemu = spawn("sleep", ["60"]);
