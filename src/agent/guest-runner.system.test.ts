@@ -17,6 +17,7 @@ import type { AgentMessage, EngineMessage, FoundGuest, GuestAssignment } from ".
 import { silentLog } from "../platform/telemetry/log.ts";
 import type { GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
+import type { GuestRunnerOptions } from "./guest-runner-options.ts";
 import { readIdentity } from "../platform/linux/linux-process.ts";
 
 const ENGINE = fileURLToPath(new URL("../../test/fixtures/replication/fake-engine.ts", import.meta.url));
@@ -36,6 +37,8 @@ afterEach(async () => {
 
 const ignore = (): void => undefined;
 
+const findOtherSite = jest.fn<GuestRunnerOptions["findOtherSite"]>(() => Promise.resolve(undefined));
+
 function createRunner(launcher: Partial<GuestLauncher>, assignment = buildAssignment()): GuestRunner {
   const tls = { certPath: "", keyPath: "", caPath: "" };
   return new GuestRunner(assignment, {
@@ -46,7 +49,7 @@ function createRunner(launcher: Partial<GuestLauncher>, assignment = buildAssign
     listener: silentListener,
     log: silentLog,
     onChanged: ignore,
-    findOtherSite: () => Promise.resolve(undefined),
+    findOtherSite,
   });
 }
 
@@ -229,6 +232,43 @@ test.each([
   expect(listReceived("configure").at(-1)).toMatchObject({ config: { qemu: { instance: row.instance } } });
 });
 
+test("an engine gets no pod of an instance that was assigned during the check of other sites", async () => {
+  const found = { startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+  const searched: unknown[] = [];
+  const start: GuestLauncher["start"] = async (assignment, _, wait) => {
+    searched.push(wait.readLauncherPods?.());
+    return Promise.resolve({ ...assignment, found });
+  };
+  const check = Promise.withResolvers<undefined>();
+  findOtherSite.mockClear().mockReturnValueOnce(check.promise);
+  const adopt: GuestLauncher["adopt"] = (assignment) => Promise.resolve({ ...assignment, found });
+  const runner = await startRunner({ adopt, start }, inPod("first"));
+  await sendFromEngine({ tag: "guestWanted", as: "primary", fresh: true });
+  await until("the check has begun", () => findOtherSite.mock.calls[0]);
+  runner.awaitNextStart(inPod("successor"));
+  check.resolve(undefined);
+  await until("the agent has responded", () => listReceived("guestFound")[0] ?? listReceived("configure")[1]);
+  expect(searched).toEqual([]);
+  expect(listReceived("configure")[1]).toMatchObject({ config: { qemu: { instance: "successor" } } });
+});
+
+test("an engine that waits for a pod gets none of the next instance, whatever it has reported last", async () => {
+  const start = jest.fn<GuestLauncher["start"]>(async (_, __, { signal }) => {
+    await once(signal, "abort");
+    throw new Error("cancelled");
+  });
+  const runner = await startRunner({ start }, inPod("first"));
+  await sendFromEngine({ tag: "report", report: buildReport({ role: "standby", state: "activating" }) });
+  await sendFromEngine({ tag: "guestWanted", as: "primary", fresh: true });
+  const [, , wait] = await until("it waits for a pod", () => start.mock.calls[0]);
+  expect(wait.readLauncherPods?.()).toEqual(["first"]);
+  runner.awaitNextStart(inPod("successor"));
+  expect(() => wait.readLauncherPods?.()).toThrow("another instance");
+  expect(await until("another engine runs", () => listReceived("configure")[1])).toMatchObject({
+    config: { qemu: { instance: "successor" } },
+  });
+});
+
 test("a standby's QEMU is killed if its pod was withdrawn before its engine has reported", async () => {
   const qemu = spawn("sleep", ["60"]);
   const exited = once(qemu, "exit");
@@ -239,6 +279,19 @@ test("a standby's QEMU is killed if its pod was withdrawn before its engine has 
   await until("it has reported", () => runner.readStatus().report?.state === "waiting" || undefined);
   qemu.kill("SIGTERM");
   expect(await exited).toEqual([null, "SIGKILL"]);
+});
+
+test("a retired standby's QEMU on a plain host outlives a change of its disks", async () => {
+  const qemu = spawn("sleep", ["60"]);
+  const exited = once(qemu, "exit");
+  const found = { ...readIdentity(qemu.pid ?? 0), startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+  const runner = await startRunner({ adopt: (assignment) => Promise.resolve({ ...assignment, found }) });
+  await sendFromEngine({ tag: "report", report: buildReport({ role: "standby", state: "waiting", isRetired: true }) });
+  await until("it has reported", () => runner.readStatus().report?.isRetired);
+  runner.awaitNextStart(buildAssignment({ disks }));
+  await until("the engine has the assignment", () => listReceived("retuned")[0]);
+  qemu.kill("SIGTERM");
+  expect(await exited).toEqual([null, "SIGTERM"]);
 });
 
 test.each([

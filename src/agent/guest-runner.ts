@@ -98,6 +98,7 @@ export class GuestRunner {
       runDirectory: this.#runDirectory,
       log: this.#log,
       onChanged: options.onChanged,
+      onInstanceChanged: () => this.restartEngine(this.#assignment),
       onError: (error) => {
         this.#supervisor.lastError = error;
       },
@@ -495,7 +496,7 @@ export class GuestRunner {
         this.#freezer.request(message.wish);
         break;
       case "guestWanted":
-        this.#provideQemu(engine, message);
+        void this.#gate.provide(engine, message);
         break;
       case "killGuest":
         void this.#supply.kill((pid) => engine.send({ tag: "guestDied", pid }));
@@ -512,17 +513,6 @@ export class GuestRunner {
       default:
         // Ignored: during an upgrade the engine may be from another build.
         this.#log.error({ message: message satisfies never }, "unknown message from the engine");
-    }
-  }
-
-  /** Replaces an engine of an earlier instance, which would apply that one's replica record to the volumes of the new pod. */
-  #provideQemu(engine: EngineProcess, request: Extract<EngineMessage, { tag: "guestWanted" }>): void {
-    const isOutdated = volumeSetOf(this.#supply.origin) !== volumeSetOf(this.#assignment);
-    if (request.fresh && isOutdated && this.#assignment.qemu.tag === "pod") {
-      void this.#supply.kill();
-      this.restartEngine(this.#assignment);
-    } else {
-      void this.#gate.provide(engine, request);
     }
   }
 

@@ -4,6 +4,7 @@
  * Invariants:
  * - A guest has at most one QEMU. Starts and kills are queued, and requests of an engine that has exited are dropped.
  * - A QEMU is started with the disks and arguments that its engine was given, whatever has been assigned since.
+ * - No engine gets the pod of a later instance, to whose volumes it would apply the earlier one's replica record.
  * - A QEMU that waits for incoming state is passed to the next engine, unless the assigned disks or arguments have changed.
  * - Waiting for a pod blocks nothing else: the wait ends when the engine exits or withdraws its request.
  */
@@ -18,6 +19,7 @@ import type {
   GuestShape,
   QemuOrigin,
 } from "../../replication/core/assignment.ts";
+import { volumeSetOf } from "../../replication/engine/volumes/record-reader.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { type GuestLauncher, type LaunchedGuest, LaunchFailure } from "./guest-launcher.ts";
 import { killProcess } from "../../platform/linux/linux-process.ts";
@@ -31,6 +33,8 @@ export type GuestSupplyOptions = {
   readonly log: Log;
   /** Called when a property of the supply has changed. */
   readonly onChanged: () => void;
+  /** Called when a start was refused because another instance is assigned. Only a new engine can get that one's QEMU. */
+  readonly onInstanceChanged: () => void;
   /** Called with a user-facing message when something failed. */
   readonly onError: (errorMessage: string) => void;
 };
@@ -229,10 +233,14 @@ export class GuestSupply {
       }
     };
     try {
+      this.#checkInstance(desired);
       this.#launched = await launcher.start(desired, as, {
         signal: launching.signal,
         onWaiting,
-        readLauncherPods: () => assignment().launcherPods,
+        readLauncherPods: () => {
+          this.#checkInstance(desired);
+          return assignment().launcherPods;
+        },
       });
       this.#failedPid = undefined;
       const { found } = this.#launched;
@@ -244,6 +252,16 @@ export class GuestSupply {
       this.#launching = undefined;
       this.#awaitedShape = undefined;
       onChanged();
+    }
+  }
+
+  /** Fails a start for an instance that is no longer assigned, because the assigned pods are those of its successor. */
+  #checkInstance(desired: Origin): void {
+    const assigned = this.#options.assignment();
+    if (assigned.qemu.tag === "pod" && volumeSetOf(desired) !== volumeSetOf(assigned)) {
+      void this.kill();
+      this.#options.onInstanceChanged();
+      throw new Error(`another instance of ${assigned.guest} is assigned: starting again with its volumes`);
     }
   }
 
