@@ -299,6 +299,15 @@ describe("an engine that requests a QEMU", () => {
 });
 
 describe("a restarted agent", () => {
+  test("knows the instance of the QEMU that an engine had, although a successor was assigned since", async () => {
+    const inInstance = (instance: string) => ({ ...web, qemu: { tag: "pod", namespace: "shop", instance } as const });
+    startPod("standby");
+    const before = await launcher.start(inInstance("first"), "standby", newWait());
+    launcher.close();
+    launcher = openLauncher();
+    expect(await launcher.adopt(inInstance("successor"))).toEqual(before);
+  });
+
   test("adopts the QEMU that an engine had, whatever became of it", async () => {
     startPod("standby");
     const before = await start("standby");
