@@ -2,6 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import type { ProtectedVmStatus } from "../../src/api/protected-vm.ts";
 import { encodeReleaseBasis, RELEASE_VOLUMES_ANNOTATION } from "../../src/api/retired-volumes.ts";
+import { parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
 import { OperatorScenario } from "./scenario.ts";
@@ -280,4 +281,16 @@ test("reprotect Manual holds when the former primary returns before the one that
   const former = site.writeOn("node-a");
   await site.run("power node-b on; wait 15");
   expect([site.status?.primary?.node, site.retains(former)]).toEqual(["node-b", true]);
+});
+
+test.each(["template", "adopted"] as const)("the successor of a loser is not given its pod (%s)", async (source) => {
+  const site = await Site.start(source);
+  const loser = site.sides[0]?.vmi.name;
+  await site.run(`grace 30; ${OWNER_LOST}`);
+  await site.force("node-b");
+  await site.until(() => site.sides[0]?.vmi.name !== loser);
+  await site.run("wait 2");
+  expect(parseNotes(present(site.scenario.cluster.listPairs()[0], "a pair"))?.launcherPods?.["node-a"]).toEqual([]);
+  await site.run("power node-a on");
+  await site.untilProtected();
 });

@@ -47,7 +47,8 @@ export function noteRoles(facts: PairFacts<"context" | "view" | "rolePlan">): Ou
 }
 
 /** Notes what each new VMI has to reproduce, and the pods in which agents may look for it. */
-export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "view" | "rolePlan">): Outcome {
+export function noteMachine(facts: PairFacts<"context" | "view" | "rolePlan" | "move">): Outcome {
+  const { context, view, rolePlan, move } = facts;
   const { observed, source, identity } = context;
   // A restored VM gets no pod before an engine has carried out the override that confirms the restore. KubeVirt may start one
   // by the VirtualMachine's run strategy.
@@ -55,6 +56,8 @@ export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "
   const isPending = isRestoring
     ? view.notes.isPending === true && rolePlan.override === undefined
     : findAdmissionBlocker(observed, view) !== undefined;
+  // A loser's pod may still run. The engine of its successor would let the primary overwrite the retired volumes there.
+  const withdrawn = move.isStandIn === true && move.moved !== undefined ? { [move.moved.node]: [] } : {};
   return {
     notes: {
       ...planMachineNotes(source, view),
@@ -66,7 +69,7 @@ export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "
       hashedDisks: view.sides[0].hashedNames,
       launcherPods: isRestoring
         ? view.notes.launcherPods
-        : planLauncherPods(view, observed.nowMs, findHeldSide(context, view)),
+        : { ...planLauncherPods(view, observed.nowMs, findHeldSide(context, view)), ...withdrawn },
       isPending: isPending || undefined,
     },
   };
