@@ -340,6 +340,7 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   ["accepts the primary, which has booted without the check", {}, accepting, { otherVolumesOn: null }, "loser"],
   ["accepts the primary, but lost a later override", {}, accepting, { restored: { at: "earlier" } }, "loser"],
   ["is on a Block volume that its node calls older", BLOCK, older, {}, "loser"],
+  ["is on a Block volume, and the list of restored claims is lost", BLOCK, older, { restoredClaims: null }, "loser"],
   ["is on a Block volume and accepts the primary", BLOCK, accepting, {}, "loser"],
   ["is on a Block volume and has not reported", BLOCK, null, {}, "loser"],
   ["is on a Block volume that was released", BLOCK, accepting, released, "standby"],

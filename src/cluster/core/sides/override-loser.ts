@@ -31,7 +31,9 @@ export function findRestoredCopy(context: GuestContext, view: PairView): PairSid
 /** True if the selected replica came from a backup, and continued this one when that was taken. */
 function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
   const restored = findConfirmation(view);
-  if (restored === undefined || hasUncheckedBackup(context, view, side)) {
+  // Without the list, a claim with the backup's data would pass for a new one.
+  const isListed = view.notes.override?.restoredClaims !== undefined;
+  if (restored === undefined || !isListed || hasUncheckedBackup(context, view, side)) {
     return false;
   }
   return isOlderThanOwner(side, restored.term) && !hasRecordedClaim(context, view, side);
