@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { nodeRecordPathOf, volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import { fileURLToPath } from "node:url";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { type ReceivedMessage, until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
@@ -263,7 +264,7 @@ test("an engine that waits for a pod gets none of the next instance, whatever it
   const [, , wait] = await until("it waits for a pod", () => start.mock.calls[0]);
   expect(wait.readLauncherPods?.()).toEqual(["first"]);
   runner.awaitNextStart(inPod("successor"));
-  expect(() => wait.readLauncherPods?.()).toThrow("another instance");
+  expect(() => wait.readLauncherPods?.()).toThrow(failureWith("WrongOrigin", "web"));
   expect(await until("another engine runs", () => listReceived("configure")[1])).toMatchObject({
     config: { qemu: { instance: "successor" } },
   });

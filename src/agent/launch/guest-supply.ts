@@ -261,7 +261,8 @@ export class GuestSupply {
     if (assigned.qemu.tag === "pod" && volumeSetOf(desired) !== volumeSetOf(assigned)) {
       void this.kill();
       this.#options.onInstanceChanged();
-      throw new Error(`another instance of ${assigned.guest} is assigned: starting again with its volumes`);
+      const message = `another instance of ${assigned.guest} is assigned: starting again with its volumes`;
+      throw new LaunchFailure({ code: "WrongOrigin", origin: desired.qemu.tag }, message);
     }
   }
 
