@@ -19,7 +19,7 @@ const VMS = {
 type VmKind = keyof typeof VMS;
 const KINDS = Object.keys(VMS) as VmKind[];
 const RUN_ALONE_ON_B = "power node-a off; wait 3";
-const CONFIRM = "wait 1; force web node-b certain; wait 24";
+const CONFIRM = "wait 1; force web node-b certain; wait 14";
 const DISCARD = "annotate web twinrun.dev/discard-disks true; wait 9";
 
 const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
