@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
+import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
@@ -100,6 +100,19 @@ function listReceived(tag: AgentMessage["tag"]): readonly AgentMessage[] {
   const path = pathOf("fake-engine.jsonl");
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n").slice(0, -1) : [];
   return lines.map((line) => (JSON.parse(line) as ReceivedMessage).message).filter((message) => message.tag === tag);
+}
+
+/** A QEMU monitor that reports this run state. */
+async function serveRunState(status: string): Promise<Server> {
+  const monitor = createServer((socket) => {
+    socket.on("error", ignore).write(`${JSON.stringify({ QMP: { version: {}, capabilities: [] } })}\n`);
+    createInterface({ input: socket }).on("line", (line) => {
+      const { id } = JSON.parse(line) as { id?: unknown };
+      socket.write(`${JSON.stringify({ id, return: { status, running: status === "running" } })}\n`);
+    });
+  }).listen(pathOf("qmp"));
+  await once(monitor, "listening");
+  return monitor;
 }
 
 const disks = [{ id: "disk0", path: "/new" }];
@@ -270,6 +283,34 @@ test("an engine that waits for a pod gets none of the next instance, whatever it
   });
 });
 
+test.each([
+  { startedAs: "primary", launcherPods: ["successor"] },
+  { startedAs: "standby", launcherPods: ["successor"] },
+  { startedAs: "standby", launcherPods: [] },
+] as const)(
+  "a new agent leaves the running VM in an earlier instance: started as $startedAs, pods $launcherPods",
+  async ({ startedAs, launcherPods }) => {
+    const monitor = await serveRunState("running");
+    const qemu = spawn("sleep", ["60"]);
+    const exited = once(qemu, "exit");
+    const found = { ...readIdentity(qemu.pid ?? 0), startedAs, qmpPath: pathOf("qmp") } as FoundGuest;
+    const kill = jest.fn<GuestLauncher["kill"]>().mockResolvedValue();
+    const adopt: GuestLauncher["adopt"] = () => Promise.resolve({ ...inPod("first"), found });
+    const runner = await startRunner({ adopt, kill }, { ...inPod("successor"), launcherPods });
+    await sendFromEngine({ tag: "report", report: buildReport({ role: "primary", state: "alone", isRetired: true }) });
+    await until("it has reported", () => runner.readStatus().report);
+    runner.awaitNextStart({ ...inPod("third"), launcherPods });
+    runner.restartEngine({ ...inPod("third"), launcherPods, peerNode: "host-c" });
+    expect(await until("another engine runs", () => listReceived("configure")[1])).toMatchObject({
+      config: { qemu: { instance: "first" } },
+      found: { pid: qemu.pid },
+    });
+    monitor.close();
+    qemu.kill("SIGTERM");
+    expect([await exited, kill.mock.calls]).toEqual([[null, "SIGTERM"], []]);
+  },
+);
+
 test("a standby's QEMU is killed if its pod was withdrawn before its engine has reported", async () => {
   const qemu = spawn("sleep", ["60"]);
   const exited = once(qemu, "exit");
@@ -299,14 +340,7 @@ test.each([
   { launcherPods: [], killsCount: 1 },
   { launcherPods: ["pod"], killsCount: 0 },
 ])("a new agent gives its engine a waiting QEMU only if it has a pod: $launcherPods", async (row) => {
-  const monitor = createServer((socket) => {
-    socket.on("error", ignore).write(`${JSON.stringify({ QMP: { version: {}, capabilities: [] } })}\n`);
-    createInterface({ input: socket }).on("line", (line) => {
-      const { id } = JSON.parse(line) as { id?: unknown };
-      socket.write(`${JSON.stringify({ id, return: { status: "inmigrate", running: false } })}\n`);
-    });
-  }).listen(pathOf("qmp"));
-  await once(monitor, "listening");
+  const monitor = await serveRunState("inmigrate");
   const found = { startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
   const kill = jest.fn<GuestLauncher["kill"]>().mockResolvedValue();
   const adopt: GuestLauncher["adopt"] = (assignment) => Promise.resolve({ ...assignment, found });

@@ -1,5 +1,5 @@
 /** Tests of the pod launcher against real QEMUs in separate pods: which one is returned or killed, and when. */
-import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -306,6 +306,19 @@ describe("a restarted agent", () => {
     launcher.close();
     launcher = openLauncher();
     expect(await launcher.adopt(inInstance("successor"))).toEqual(before);
+  });
+
+  test("records the instance of a QEMU that an earlier release has claimed", async () => {
+    const inInstance = (instance: string) => ({ ...web, qemu: { tag: "pod", namespace: "shop", instance } as const });
+    startPod("standby");
+    const before = await launcher.start(inInstance("first"), "standby", newWait());
+    const path = join(directory, guest, "pod-qemu.json");
+    writeFileSync(path, JSON.stringify({ ...(JSON.parse(readFileSync(path, "utf8")) as object), origin: undefined }));
+    for (const instance of ["first", "successor"]) {
+      launcher.close();
+      launcher = openLauncher();
+      expect(await launcher.adopt(inInstance(instance))).toEqual(before);
+    }
   });
 
   test("adopts the QEMU that an engine had, whatever became of it", async () => {
