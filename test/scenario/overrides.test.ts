@@ -294,3 +294,26 @@ test.each(["template", "adopted"] as const)("the successor of a loser is not giv
   await site.run("power node-a on");
   await site.untilProtected();
 });
+
+test.each([
+  ["template", true, "wait 1"],
+  ["adopted", true, "wait 1"],
+  ["claim", false, "stall-watch node-a; power node-a on; wait 40; resume-watch node-a"],
+  ["adopted", false, "operator off; power node-a on; wait 40; operator on"],
+  ["template", false, "power node-a on; wait 2; power node-a off; wait 20"],
+] as const)("a withdrawal does not outlast the loser (%s, the operator dies: %s, then %s)", async (...row) => {
+  const [source, operatorDies, fault] = row;
+  const site = await Site.start(source, { operatorDies });
+  const loser = site.sides[0]?.vmi.name;
+  await site.run(`grace 30; ${OWNER_LOST}`);
+  const retired = site.writeOn("node-a");
+  await site.force("node-b");
+  await site.until(() => site.sides[0]?.vmi.name !== loser);
+  await site.run(`${fault}; power node-a on`);
+  await site.untilProtected();
+  expect([site.retains(retired), site.status?.retiredVolumes?.length]).toEqual([true, 1]);
+  await site.force("node-a", site.retiredClaimOn("node-a"));
+  await site.until(() => site.status?.primary?.node === "node-a");
+  await site.untilProtected();
+  expect(continues(site.writeOn("node-a"), retired)).toBe(true);
+});

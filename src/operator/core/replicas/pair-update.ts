@@ -56,8 +56,8 @@ export function noteMachine(facts: PairFacts<"context" | "view" | "rolePlan" | "
   const isPending = isRestoring
     ? view.notes.isPending === true && rolePlan.override === undefined
     : findAdmissionBlocker(observed, view) !== undefined;
-  // A loser's pod may still run. The engine of its successor would let the primary overwrite the retired volumes there.
-  const withdrawn = move.isStandIn === true && move.moved !== undefined ? { [move.moved.node]: [] } : {};
+  // An exchanged replica's pod may still run. Its successor's engine would let the primary overwrite the retired volumes there.
+  const withdrawn = move.moved === undefined ? {} : { [move.moved.node]: [] };
   return {
     notes: {
       ...planMachineNotes(source, view),
