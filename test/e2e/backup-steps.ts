@@ -109,6 +109,7 @@ export class BackupSteps {
           [],
         );
       }
+      expect(await this.#listSockets(guest, otherNode(primary))).not.toBe("");
       // The two snapshots were taken at different times.
       execFileSync("cmp", [`--bytes=${defaultDiskBytes.busybox}`, ...disks]);
       log(`${guest} is protected on ${primary}, with ${confirmed[index]?.join(" + ") ?? ""} confirmed writes`);
@@ -134,6 +135,8 @@ export class BackupSteps {
       const { status } = await this.#platform.waitForProtectedVm(name, (vm) => hasReason(vm, reason), TIMEOUT_MS);
       expect(JSON.stringify(status?.conditions)).toContain(`--force-owner ${node}`);
       expect(() => qemuOf(status?.guest ?? "", recorded)).toThrow();
+      // A replica that accepts no primary is safe even if its agent misses the next update.
+      expect(await this.#listSockets(status?.guest ?? "", otherNode(recorded))).toBe("");
       const flags = ["--force-owner", node, "--reason", "restore", "--i-know-the-other-side-is-down", "--yes"];
       await twinrun(this.#platform, "failover", name, "-n", tenantNamespace, ...flags);
       log(`${name}: selected ${node} after ${reason}`);
@@ -141,6 +144,15 @@ export class BackupSteps {
     await select("RestoreUnconfirmed", recorded);
     await (current === recorded ? undefined : select("GenerationConflict", current));
     await this.#setReprotect(name, "Automatic");
+  }
+
+  /** Lists the sockets on the port at which the VM's standby accepts a primary. */
+  async #listSockets(guest: string, node: string): Promise<string> {
+    const output = `--output=jsonpath={.items[?(@.spec.guest=="${guest}")].spec.port}`;
+    const port = await kubectl(this.#platform, "get", "guestpairs", "--all-namespaces", output);
+    const states = ["state", "listening", "state", "established"];
+    const command = ["ss", "--no-header", "--tcp", ...states, "sport", port];
+    return port === "" ? "" : this.#platform.lab.node(node).execute(command);
   }
 
   async #failOverWithoutOperator(vm: ProtectedVm | undefined): Promise<void> {

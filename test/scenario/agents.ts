@@ -175,6 +175,8 @@ export class SimulatedAgents {
   engines: "earlier" | "current" = "current";
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
+  /** The GuestPairs that a node's agent has last received, while its watch gets no events. */
+  readonly staleWatches = new Map<string, readonly GuestPair[]>();
   readonly snapshots: SimulatedSnapshots;
   readonly machines = new SimulatedMachines();
   readonly cdDrives = new SimulatedCdDrives();
@@ -201,15 +203,18 @@ export class SimulatedAgents {
       for (const { node } of pair.spec.sides) {
         this.#completeShutdown(pair, node);
         this.#markCleanStop(pair, node);
-        this.#wake(pair, node);
+        this.#wake(this.#readWatched(pair, node), node);
       }
       for (const { node } of pair.spec.sides) {
-        this.#runSide(pair, node);
+        this.#runSide(this.#readWatched(pair, node), node);
       }
       this.#reportRetired(pair);
     }
     this.#runGuests();
   }
+
+  #readWatched = (pair: GuestPair, node: string): GuestPair =>
+    this.staleWatches.get(node)?.find(({ spec }) => spec.guest === pair.spec.guest) ?? pair;
 
   /** See agent/retired-reporter.ts. A node stores the generation of only its last replica of a VM. */
   #reportRetired(pair: GuestPair): void {
@@ -737,7 +742,8 @@ export class SimulatedAgents {
   }
 
   /** An engine retains the QEMU that runs its VM, whichever VMI the pair names; see agent/core/assignment-change.ts. */
-  #nameVmi({ spec }: GuestPair, node: string): ObjectName | undefined {
+  #nameVmi(pair: GuestPair, node: string): ObjectName | undefined {
+    const { spec } = this.#readWatched(pair, node);
     const named = spec.sides.find((each) => each.node === node)?.vmi;
     const { hasGuest, startedIn } = this.#sides.get(`${spec.guest} ${node}`) ?? {};
     const vmi =
@@ -883,6 +889,10 @@ export class SimulatedAgents {
   #isStandby = (pair: GuestPair, node: string): boolean =>
     this.#sideOf(pair, node).role === "standby" && this.#findQemu(pair, node) !== undefined;
 
+  /** See `#openLinks` in replication/engine/engine.ts. */
+  #isListening = (pair: GuestPair, node: string): boolean =>
+    this.#isStandby(pair, node) && assign(this.#readWatched(pair, node), node).assignment.isHeld !== true;
+
   #holdsState = (pair: GuestPair, node: string): boolean =>
     this.#isStandby(pair, node) && this.#sideOf(pair, node).holds === this.#findVmi(pair, node)?.metadata.uid;
 
@@ -927,13 +937,13 @@ export class SimulatedAgents {
   /** A peer answers as a standby, or while it has found the quorum's record outdated. */
   #greet(pair: GuestPair, node: string, peer: string): string | undefined {
     const replica = this.replicaOf(pair.spec.guest, peer);
-    const listens = this.#isStandby(pair, peer) || replica.lostTerm !== undefined;
+    const listens = this.#isListening(pair, peer) || replica.lostTerm !== undefined;
     return listens ? replica.greet(this.replicaOf(pair.spec.guest, node)) : undefined;
   }
 
   #canFollow(pair: GuestPair, node: string, { peer, isInSync }: Record): boolean {
     const fits = this.machines.fits(this.#findVmi(pair, node), this.#findVmi(pair, peer));
-    const isThere = isInSync ? this.#holdsState(pair, peer) : this.#isStandby(pair, peer);
+    const isThere = isInSync ? this.#holdsState(pair, peer) : this.#isListening(pair, peer);
     return (
       isThere && fits && this.replicaOf(pair.spec.guest, peer).mayBeOverwritten && this.renewals.canFollow(pair, node)
     );

@@ -386,6 +386,18 @@ describe("a restored image without its record, which may be the newer one,", () 
       "force web node-a certain; wait 4; crash-agent node-b; wait 5; force web node-a certain; wait 3; " +
         "operator off; agent node-b on; wait 15; operator on",
     ],
+    [
+      "its agent's watch is stale at the second confirmation",
+      UNSEEN_FAILOVER,
+      false,
+      `grace 10; ${CONFIRM}; stall-watch node-b; ${CONFIRM}; resume-watch node-b; wait 30`,
+    ],
+    [
+      "its agent's watch is stale at the end of the check",
+      UNSEEN_FAILOVER,
+      true,
+      `grace 10; ${CONFIRM}; stall-watch node-b; skip 100; wait 24; resume-watch node-b; wait 30`,
+    ],
   ])("is retained and can boot if %s", async (_, fault, hasPair, commands) => {
     const [original, scenario] = [await start(`${VMS.template}; wait 12; ${fault}`), await start()];
     const [backup, newest] = [withoutRecords(backUpWithStaleClaims(original)), readWrite(original, "node-b")];
@@ -424,6 +436,44 @@ test("a Block volume that is still being restored is retained too", async () => 
   await run(scenario, "wait 3; force web node-a certain; wait 24");
   expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
   expect(readRetired(scenario)).toMatchObject([{ claim: claim.metadata.name, reason: "Diverged" }]);
+});
+
+describe("the newer replica's claim, if it is restored only after the confirmation,", () => {
+  const unchanged = (backup: Backup): Backup => backup;
+  /** As on servers that were reinstalled from an image of that time. */
+  const OLDER_RECORDS = `${BLOCK_VM}; wait 12; delete web; wait 30`;
+
+  test.each([
+    ["a Block volume", BLOCK_VM, unchanged, ""],
+    ["a Block volume whose node has an older record", BLOCK_VM, unchanged, OLDER_RECORDS],
+    ["an image without its record", VMS.template, withoutRecords, ""],
+    ["an image with its record", VMS.template, unchanged, ""],
+  ])("is retained: %s", async (_, create, change, before) => {
+    const original = await start(`${create}; wait 12; operator off; kill node-a; wait 5`);
+    const [backup, newest] = [change(backUp(original)), readWrite(original, "node-b")];
+    const late = original.cluster.volumes.listOf(findInstance(original, "node-b"))[0]?.claim;
+    const objects = backup.objects.filter(({ kind, metadata }) => kind !== CLAIM || `shop/${metadata.name}` !== late);
+    const scenario = await start(before);
+    restore(scenario, { ...backup, objects });
+    await run(scenario, "wait 3; force web node-a certain; wait 3");
+    restore(scenario, backup);
+    await run(scenario, "wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+  });
+
+  test("is retained while it still waits for its data", async () => {
+    const [backup, scenario] = [backUp(await start(`${BLOCK_VM}; wait 12`)), await start()];
+    const late = present(
+      backup.objects.findLast(({ kind }) => kind === CLAIM),
+      "a claim",
+    );
+    restore(scenario, { ...backup, objects: backup.objects.filter((object) => object !== late) });
+    await run(scenario, "wait 3; force web node-a certain; wait 3");
+    restore(scenario, backup);
+    scenario.cluster.setStatus(CLAIM, late.metadata, { phase: "Pending" });
+    await run(scenario, "wait 24");
+    expect(readRetired(scenario)).toMatchObject([{ claim: late.metadata.name, reason: "Diverged" }]);
+  });
 });
 
 describe("a restore to the original nodes", () => {

@@ -324,6 +324,13 @@ test("a replica on a Block volume is held, although its firmware state was resto
 const older = withGeneration({ term: 1 });
 const accepting = { ...older, isRetired: null };
 const released = { released: { node: "node-a", term: 4 } };
+const unlisted = { restoredClaims: ["other"] };
+
+const BLANK = { dataSource: { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "blank" } };
+const SNAPSHOT = { dataSource: { apiGroup: "snapshot.storage.k8s.io", kind: "VolumeSnapshot", name: "snapshot" } };
+const MOVER = { selector: { matchLabels: { restore: "first" } } };
+/** Only Velero labels what it restores. */
+const filledBy = (spec: Json): Json => ({ ...(mergeJson(BLOCK, { spec }) as object), metadata: { labels: null } });
 
 /** A loser keeps its volumes and gets new ones. The engine of a released copy, or of a standby, lets them be overwritten. */
 test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "standby"]>([
@@ -334,6 +341,7 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   ["is as new as the backup's owner", {}, withGeneration({ term: 2 }), {}, "loser"],
   ["is older, but was never restored", {}, older, null, "loser"],
   ["is older, but the backup's owner was not confirmed", {}, older, { restored: null }, "loser"],
+  ["is older on a new claim, but another was confirmed", {}, older, { restored: null, restoredClaims: [] }, "loser"],
   ["is older, but lost a later override", {}, older, { restored: { at: "earlier" } }, "loser"],
   ["is older, but on the claim that the VM wrote to", ORIGINAL, older, {}, "loser"],
   ["accepts the primary", {}, { isRetired: null }, {}, "standby"],
@@ -344,7 +352,11 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   ["is on a Block volume and accepts the primary", BLOCK, accepting, {}, "loser"],
   ["is on a Block volume and has not reported", BLOCK, null, {}, "loser"],
   ["is on a Block volume that was released", BLOCK, accepting, released, "standby"],
-  ["is on a Block volume from after the restore", BLOCK, accepting, { restoredClaims: ["other"] }, "standby"],
+  ["is on a Block volume from after the restore", BLOCK, accepting, unlisted, "standby"],
+  ["is on a Block volume that CDI has created blank", filledBy(BLANK), accepting, unlisted, "standby"],
+  ["is on a Block volume that was restored late from a snapshot", filledBy(SNAPSHOT), accepting, unlisted, "loser"],
+  ["is on a Block volume that was restored late by a data mover", filledBy(MOVER), accepting, unlisted, "loser"],
+  ["is on a Block volume from a snapshot, without a restore", filledBy(SNAPSHOT), accepting, null, "standby"],
   ["has not reported on the claim that the VM wrote to", ORIGINAL, null, null, "loser"],
   [
     "has emptied the claim that the VM wrote to",

@@ -365,6 +365,9 @@ export class OperatorScenario {
       sees: ([node = "", seat = ""]) => void this.#agents.unreachableQuorums.delete(`${node} ${seat}`),
       mute: ([node = ""]) => void this.#agents.mute.add(node),
       unmute: ([node = ""]) => void this.#agents.mute.delete(node),
+      "stall-watch": ([node = ""]) =>
+        void this.#agents.staleWatches.set(node, structuredClone(this.#cluster.listPairs())),
+      "resume-watch": ([node = ""]) => void this.#agents.staleWatches.delete(node),
       force: ([name = "", node = "", certain, retired]) => {
         const override = { who: "admin", node, why: "fire", at: this.#cluster.iso(), isCertain: certain === "certain" };
         this.#annotate(name, requestAnnotations.forceOwner, encodeOverrideRequest({ ...override, retired }));

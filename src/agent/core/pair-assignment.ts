@@ -116,6 +116,7 @@ export function planPair(
       ...encodeCd(notes, node),
       qemu: { tag: "pod", namespace: own.vmi.namespace, instance: own.vmi.name },
       launcherPods: readLauncherPods(notes, node),
+      ...encodeHold(notes, peer.node),
       ...encodeAgentTasks(notes, node),
       checkpoint,
       failover,
@@ -182,6 +183,15 @@ function encodeColdStart(
 
 const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
   notes?.launcherPods && (notes.launcherPods[node] ?? []);
+
+/**
+ * Holds a restored replica until its peer runs the VM. By then the operator has released it, or has withdrawn its pod. The hold
+ * begins before the replica gets a pod, so an agent that misses later updates still lets no primary overwrite it.
+ */
+function encodeHold(notes: GuestNotes | undefined, peerNode: string): Pick<GuestAssignment, "isHeld"> {
+  const { restoredClaims, otherVolumesOn } = notes?.override ?? {};
+  return restoredClaims !== undefined && otherVolumesOn === peerNode ? { isHeld: true } : {};
+}
 
 function encodeTrialPods(notes: GuestNotes | undefined, node: string): Pick<TrialAssignment, "trialPods"> {
   const trial = notes?.trial;

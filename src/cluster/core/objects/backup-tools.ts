@@ -1,4 +1,5 @@
-/** The labels and annotations of Velero, its KubeVirt plugin and CDI that matter to a restore. */
+/** The marks of Velero, its KubeVirt plugin and CDI that matter to a restore. */
+import type { Claim } from "./cluster-objects.ts";
 
 /** Velero labels every object that it restores with the names of the backup and of the restore. */
 export const RESTORE_LABELS = ["velero.io/backup-name", "velero.io/restore-name"] as const;
@@ -11,3 +12,10 @@ export const POPULATED_FOR_ANNOTATION = "cdi.kubevirt.io/storage.populatedFor";
 
 /** The plugin restores no VMI with this annotation, because its controller creates it again. */
 export const SKIP_RESTORE_ANNOTATION = "cdi.kubevirt.io/velero.isOwned";
+
+/**
+ * True if a claim is filled from a snapshot or by a data mover. Velero's mover selects the volume that it fills. CDI's populator
+ * does not count, because the claim of a blank DataVolume has it too.
+ */
+export const hasBackupSource = ({ spec }: Claim): boolean =>
+  spec?.selector !== undefined || (spec?.dataSource !== undefined && spec.dataSource.apiGroup !== "cdi.kubevirt.io");

@@ -9,7 +9,8 @@ import { isRetiredBy } from "../../../replication/core/generation.ts";
 import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
-import type { PairReport } from "../objects/cluster-objects.ts";
+import { hasBackupSource } from "../objects/backup-tools.ts";
+import type { Claim, PairReport } from "../objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { hasImageFile, listWritableClaims, type WritableClaim } from "./owner-volumes.ts";
@@ -94,10 +95,18 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
 
 /** Lists the side's claims that came from a backup, unless the VM has used them since. */
 function listRestoredClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
-  const restored = view.notes.override?.restoredClaims;
-  return restored === undefined || hasRecordedClaim(context, view, side)
+  return hasRecordedClaim(context, view, side)
     ? []
-    : listWritableClaims(context, side).filter(({ uid }) => restored.some((each) => each === uid));
+    : listWritableClaims(context, side).filter(({ claim }) => isRestoredClaim(view, claim));
+}
+
+/** True if the claim has a backup's data, or will get it. The note lacks a claim that was restored after the confirmation. */
+export function isRestoredClaim({ notes }: PairView, claim: Claim | undefined): boolean {
+  const listed = notes.override?.restoredClaims;
+  if (listed === undefined || claim === undefined) {
+    return false;
+  }
+  return listed.some((uid) => uid === claim.metadata.uid) || hasBackupSource(claim);
 }
 
 /**

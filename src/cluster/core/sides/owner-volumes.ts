@@ -4,7 +4,7 @@
  * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
 import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
-import { isIntactClaim } from "../objects/cluster-objects.ts";
+import { type Claim, isIntactClaim } from "../objects/cluster-objects.ts";
 import type { Survivor } from "../objects/deletion-rule.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
@@ -15,8 +15,13 @@ import { listSideState } from "./state-claims.ts";
 import type { GuestNotes } from "../../../api/notes-schema.ts";
 import { asText } from "../../../lib/json-merge.ts";
 
-/** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
-export type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
+/** `uid` and `claim` are undefined for a claim that is missing, is terminating, or has lost its volume. */
+export type WritableClaim = {
+  readonly volume: string;
+  readonly name: string;
+  readonly uid: string | undefined;
+  readonly claim: Claim | undefined;
+};
 
 /** Includes the firmware state: a boot with an empty TPM would overwrite the keys on the other side. */
 export function listWritableClaims(context: GuestContext, side: PairSide): readonly WritableClaim[] {
@@ -27,8 +32,8 @@ export function listWritableClaims(context: GuestContext, side: PairSide): reado
     .map(({ volume, claim: name }) => ({ volume, name, claim: observed.findClaim(name) }));
   const state = listSideState(context, side).map((each) => ({ volume: STATE_VOLUME, ...each }));
   return [...disks, ...state].map(({ volume, name, claim }) => {
-    const exists = claim !== undefined && isIntactClaim(claim);
-    return { volume, name: `${name.namespace}/${name.name}`, uid: exists ? claim.metadata.uid : undefined };
+    const intact = claim !== undefined && isIntactClaim(claim) ? claim : undefined;
+    return { volume, name: `${name.namespace}/${name.name}`, uid: intact?.metadata.uid, claim: intact };
   });
 }
 

@@ -28,7 +28,7 @@ import {
 } from "../../../cluster/core/sides/detached-volumes.ts";
 import { findReleaseBlocker } from "./retired-list.ts";
 import { STATE_VOLUME } from "../../../cluster/core/objects/persistent-state.ts";
-import { mayBeBackedUpCopy } from "../../../cluster/core/sides/override-loser.ts";
+import { isRestoredClaim, mayBeBackedUpCopy } from "../../../cluster/core/sides/override-loser.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
 import {
   findNotedVolume,
@@ -119,9 +119,8 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
   const isPrepared = ({ disk, volume }: DiskVolume): boolean =>
     isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
   // A claim that is still being restored looks like an empty one.
-  const isRestored = ({ uid }: StoredVolume): boolean => view.notes.override?.restoredClaims?.includes(uid) === true;
   const decide = ({ volume }: DiskVolume): Verdict =>
-    continuedBy !== undefined && !isRestored(volume) && (isContinued || isEmptyOrNew(view, volume))
+    continuedBy !== undefined && !isRestoredClaim(view, volume.claim) && (isContinued || isEmptyOrNew(view, volume))
       ? { reason: "Replaced", continuedBy, review }
       : { reason: "Diverged", review };
   const content = mayBeBackedUpCopy(context, view, side) ? undefined : readContent(side);
