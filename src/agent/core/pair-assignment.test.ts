@@ -3,6 +3,7 @@ import { buildReport } from "../../../test/fixtures/replication/engine-report.ts
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair, pairRecovery } from "../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../api/guest-pair.ts";
+import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { planPair } from "./pair-assignment.ts";
 
 const object = { namespace: "twinrun", name: "web", generation: 2 };
@@ -140,4 +141,14 @@ test("both sides of a migration know the instance that runs, and a side remember
   const common = { attempt: "one", instance: pair.spec.sides[0]?.vmi, maxPauseMs: 300, isCalledOff: false };
   expect(source).toEqual({ ...common, role: "source", hasMoved: true });
   expect(target).toEqual({ ...common, role: "target", hasMoved: false });
+});
+
+test.each([
+  ["waits for its peer's boot", { restoredClaims: ["uid"], otherVolumesOn: "node-b" }, true],
+  ["was selected", { restoredClaims: ["uid"], otherVolumesOn: "node-a" }, undefined],
+  ["follows a peer that has booted", { restoredClaims: ["uid"] }, undefined],
+  ["was not restored", { otherVolumesOn: "node-b" }, undefined],
+])("only a restored replica is held, and only until its peer runs: it %s", (_, override, expected) => {
+  const annotations = { [NOTES_ANNOTATION]: encodeNotes({ first: "node-a", machine: {}, override }, undefined) };
+  expect(plan("node-a", {}, annotations)?.assignment.isHeld).toBe(expected);
 });
