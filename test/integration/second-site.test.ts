@@ -33,7 +33,8 @@ test(
 
       // A command that exits with an error rejects.
       await vault.runCommand("move", guest.name, "--reason", "repair", "--yes");
-      await writeNumber(lab, guest, "q", 1002);
+      // Far from the first number, so that the primary's activity log does not list this place.
+      await writeNumber(lab, guest, "q", 9002);
 
       await vault.runCommand("return", guest.name, "--yes");
       await writeNumber(lab, guest, "c", 1003);
@@ -44,7 +45,7 @@ test(
       const { directory } = await vault.read(guest.name, disks[0]?.length ?? 0);
       const newest = readFileSync(join(directory, "newest.raw"));
       expect(disks.map((disk) => newest.equals(disk))).toEqual([true, true]);
-      for (const number of [1001, 1002, 1003]) {
+      for (const number of [1001, 9002, 1003]) {
         expect(newest.includes(` ${number}\n`)).toBe(true);
       }
     });

@@ -121,8 +121,13 @@ export class GuestLifecycle {
   async attach(found: FoundGuest): Promise<FoundGuestState> {
     this.#parts.watch.reset();
     const state = await this.#parts.attached.attach(found);
+    const { guest } = this.#parts;
     await this.#parts.cd.attach();
     await this.#parts.volumeGuard.onAttached(state);
+    if (state === "none" && guest !== undefined) {
+      // The mirrors' start compares the change record with the volumes' IDs. Only the inspection finds those of a restore or failback.
+      await this.#parts.attached.mirrorDisks(guest);
+    }
     if (this.#parts.guest !== undefined) {
       await this.#parts.network.attach(this.#parts.guest);
     }

@@ -89,7 +89,7 @@ beforeEach(async () => {
   const disks = ["first", "second"].map((id) => ({ id, device: id, path: join(directory, id) }));
   disks.forEach(({ path }) => writeFileSync(path, Buffer.alloc(1 << 20)));
   const socket = join(directory, "mirror.sock");
-  const rest = { found: {}, machine: { disks: [] }, blockers: [], pageCount: 0 };
+  const rest = { found: {}, machine: { disks: [] }, blockers: [], pageCount: 0, hasRun: true };
   const guest = { ...rest, disks, qmp: qemu, pause: qemu, mirrorSocket: { own: socket, inQemu: socket } };
   await attached.adopt(guest as unknown as Guest);
 });
