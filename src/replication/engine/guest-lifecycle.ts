@@ -60,7 +60,8 @@ export class GuestLifecycle {
       return false;
     }
     try {
-      const holds = await this.#parts.attached.takeHolding();
+      const position = await this.#parts.attached.takeHolding();
+      const holds = this.#areDisksAsLeft ? position : null;
       this.#parts.log.info({ holds }, "reusing the waiting QEMU");
       if (await this.#parts.volumeGuard.check("standby", holds !== null)) {
         this.#postGuestReady(holds);
@@ -70,6 +71,12 @@ export class GuestLifecycle {
       this.#parts.log.warn({ error }, "the waiting QEMU cannot be reused and is replaced");
       return false;
     }
+  }
+
+  /** True if the change record vouches for each disk. A delta compares nothing, and the disks may have been rewritten in place. */
+  get #areDisksAsLeft(): boolean {
+    const { changes, attached } = this.#parts;
+    return changes.standby.describe(attached.standbyDisks).disks.every(({ doubt }) => doubt === null);
   }
 
   /**
