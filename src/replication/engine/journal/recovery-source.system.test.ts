@@ -286,6 +286,20 @@ test("the stamps of 0.2.0 and 0.3.0 are accepted", async () => {
   expect(await isKnownAfterStop(true, writeOldStamps)).toBe(true);
 });
 
+test("disks that were rewritten between two QEMUs of one engine are compared", async () => {
+  await courier.connect(socketPath());
+  await write(20);
+  await expectPoint();
+  await courier.cut();
+  await sleep(20); // File times advance with the kernel's tick.
+  contents[0]?.fill(7);
+  writeFileSync(pathOf(0), present(contents[0], "a disk"));
+  const disks = SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: pathOf(disk) }));
+  source.openDisks({ disks, writer: "2/2", writerBefore: null, settle: () => Promise.resolve() });
+  await courier.connect(socketPath());
+  expect((await expectPoint()).wasKnown).toBe(false);
+});
+
 test("a VM that is paused for another site leaves stamps for its failback", () => {
   source.setPaused(true);
   const header = JSON.parse(readFileSync(join(directory, CHANGED_BLOCKS_HEADER_FILE), "utf8")) as ChangedBlocksHeader;

@@ -175,7 +175,9 @@ export class RecoverySource implements DiskWriteWatcher {
       // The log outlasts a reboot of the host, unlike the run directory that refers to it.
       rm(finalLogPath(this.#spec, this.#options.guest), { force: true }).catch(() => undefined);
     }
-    if (this.#changedBlocks === undefined || before === undefined || !coversDisks(before, disks)) {
+    // Between two QEMUs, a failback or a user may have rewritten the disks and the stored marks.
+    const isOtherQemu = (before?.writer ?? disks.writer) !== disks.writer;
+    if (this.#changedBlocks === undefined || before === undefined || isOtherQemu || !coversDisks(before, disks)) {
       this.#openChangedBlocks();
     } else if (encodeDiskLayout(before) === encodeDiskLayout(disks)) {
       this.#file?.setOwnership(this.#changedBlocks, { writer: disks.writer, standby: disks.standby });
