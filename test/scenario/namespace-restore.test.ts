@@ -461,6 +461,40 @@ describe("the newer replica's claim, if it is restored only after the confirmati
     expect(isStored(scenario, newest)).toBe(true);
   });
 
+  /** Returns the newest write, and restores all but the claim that has it. */
+  async function restoreEarlyPart(scenario: OperatorScenario, create: string, change = unchanged) {
+    const original = await start(`${create}; wait 12; operator off; kill node-a; wait 5`);
+    const [backup, newest] = [change(backUp(original)), readWrite(original, "node-b")];
+    const late = original.cluster.volumes.listOf(findInstance(original, "node-b"))[0]?.claim;
+    const objects = backup.objects.filter(({ kind, metadata }) => kind !== CLAIM || `shop/${metadata.name}` !== late);
+    restore(scenario, { ...backup, objects });
+    return { backup, newest };
+  }
+
+  test("is retained if CDI clones it from a snapshot", async () => {
+    const scenario = await start();
+    const { backup, newest } = await restoreEarlyPart(scenario, BLOCK_VM);
+    await run(scenario, "wait 3; force web node-a certain; wait 3");
+    const dataSource = { apiGroup: "cdi.kubevirt.io", kind: "VolumeCloneSource" };
+    restore(scenario, changeObjects(backup, CLAIM, { spec: { dataSource } }));
+    expect(isStored(scenario, newest)).toBe(true);
+    await run(scenario, "wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+  });
+
+  test.each([
+    ["a Block volume", BLOCK_VM, unchanged],
+    ["an image without its record", VMS.template, withoutRecords],
+  ])("is retained if it arrives as the VM boots: %s", async (_, create, change) => {
+    const scenario = await start();
+    const { backup, newest } = await restoreEarlyPart(scenario, create, change);
+    await run(scenario, "wait 3; force web node-a certain; wait 4");
+    restore(scenario, backup);
+    expect(isStored(scenario, newest)).toBe(true);
+    await run(scenario, "wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+  });
+
   test("is retained while it still waits for its data", async () => {
     const [backup, scenario] = [backUp(await start(`${BLOCK_VM}; wait 12`)), await start()];
     const late = present(
@@ -701,4 +735,20 @@ test.each([
   );
   expect(listInstances().flatMap(({ metadata }) => metadata.ownerReferences ?? [])).toMatchObject(ownerReferences);
   expect(listChanges(scenario)).toEqual(changes);
+});
+
+test("a restored VM gets one stand-in, although a webhook gives each new claim a selector", async () => {
+  const [backup, scenario] = [backUp(await start(`${BLOCK_VM}; wait 12`)), await start()];
+  restore(scenario, backup);
+  const { cluster } = scenario;
+  const put = cluster.put.bind(cluster);
+  const spec = { selector: { matchLabels: { tier: "vm" } } };
+  cluster.put = (object) => put(object.kind === CLAIM ? (mergeJson(object, { spec }) as ClusterObject) : object);
+  await run(scenario, "wait 3; force web node-a certain; wait 90");
+  const counts = { retired: readRetired(scenario).length, claims: cluster.listKind(CLAIM).length };
+  expect({ ...counts, reason: readText(readCondition(scenario, "Ready"), "reason") }).toEqual({
+    retired: 1,
+    claims: 3,
+    reason: "Protected",
+  });
 });

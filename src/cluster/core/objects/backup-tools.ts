@@ -14,8 +14,8 @@ export const POPULATED_FOR_ANNOTATION = "cdi.kubevirt.io/storage.populatedFor";
 export const SKIP_RESTORE_ANNOTATION = "cdi.kubevirt.io/velero.isOwned";
 
 /**
- * True if a claim is filled from a snapshot or by a data mover. Velero's mover selects the volume that it fills. CDI's populator
+ * True if a claim is filled from a snapshot or by a data mover. Velero's mover selects the volume that it fills. CDI's importer
  * does not count, because the claim of a blank DataVolume has it too.
  */
 export const hasBackupSource = ({ spec }: Claim): boolean =>
-  spec?.selector !== undefined || (spec?.dataSource !== undefined && spec.dataSource.apiGroup !== "cdi.kubevirt.io");
+  spec?.selector !== undefined || (spec?.dataSource !== undefined && spec.dataSource.kind !== "VolumeImportSource");

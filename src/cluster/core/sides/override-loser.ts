@@ -8,7 +8,7 @@ import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
 import { isRetiredBy } from "../../../replication/core/generation.ts";
 import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
-import { findOwnerSide } from "../guest/power-view.ts";
+import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
 import { hasBackupSource } from "../objects/backup-tools.ts";
 import type { Claim, PairReport } from "../objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
@@ -63,7 +63,9 @@ export function findBackupCheck(
   const isAwaited =
     isRebuilt === true ||
     (checkUntil !== undefined && (context.observed.nowMs < Date.parse(checkUntil) || hasProvedNewer(side, term)));
-  const isOpen = isAwaited && view.notes.override?.otherVolumesOn === peerOf(view, side).node;
+  const owner = peerOf(view, side);
+  // The pass that sees the owner run ends the side's hold, so it must also withdraw its pod.
+  const isOpen = isAwaited && view.notes.override?.otherVolumesOn === owner.node && findRunningSide(view) !== owner;
   // Without all its claims, a side gets no QEMU.
   const isComplete = listWritableClaims(context, side).every(({ uid }) => uid !== undefined);
   const hasImage = hasImageFile(context, view, side, listRestoredClaims(context, view, side));
@@ -95,9 +97,13 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
 
 /** Lists the side's claims that came from a backup, unless the VM has used them since. */
 function listRestoredClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
-  return hasRecordedClaim(context, view, side)
-    ? []
-    : listWritableClaims(context, side).filter(({ claim }) => isRestoredClaim(view, claim));
+  const { claims, override } = view.notes;
+  // A stand-in has no recorded claims yet. Its new ones count only if they are listed, because a webhook may give them a selector.
+  const isRestored = ({ uid = "", claim }: WritableClaim): boolean =>
+    side.isOrigin || claims?.[side.node] !== undefined
+      ? isRestoredClaim(view, claim)
+      : override?.restoredClaims?.includes(uid) === true;
+  return hasRecordedClaim(context, view, side) ? [] : listWritableClaims(context, side).filter(isRestored);
 }
 
 /** True if the claim has a backup's data, or will get it. The note lacks a claim that was restored after the confirmation. */
