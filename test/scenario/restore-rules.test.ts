@@ -372,6 +372,34 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   expect(findRestoredCopy(restored, confirmed)?.node).toBe(expected === "released copy" ? "node-a" : undefined);
 });
 
+test.each<[string, boolean, Json, Json, boolean]>([
+  ["the origin, whose claims were never recorded", true, { claims: null }, unlisted, true],
+  ["a second replica with recorded claims", false, {}, unlisted, true],
+  ["a stand-in", false, { claims: { "node-a": null } }, unlisted, false],
+  ["a stand-in of a VM without recorded claims", false, { claims: null }, unlisted, false],
+  ["a stand-in that came with the backup", false, { claims: null }, {}, true],
+])("whether a claim with a selector has a backup's data on %s", (...row) => {
+  const [, isOrigin, notes, note, expected] = row;
+  const confirmed = confirm(accepting, note);
+  const changed = { ...confirmed, notes: change(confirmed.notes, notes) };
+  const side = { ...confirmed.sides[0], isOrigin };
+  const restored = restore({}, filledBy(MOVER));
+  // Only the origin's claim has this name.
+  const findClaim: Observed["findClaim"] = (name) => restored.observed.findClaim({ ...name, name: "web-disk" });
+  const renamed = { ...restored, observed: { ...restored.observed, findClaim } };
+  expect(hasUncheckedBackup(renamed, changed, side)).toBe(expected);
+});
+
+test.each([
+  ["booting", false],
+  ["alone", true],
+])("the check of a restored image ends as soon as the owner runs: it is %s", (state, isUnchecked) => {
+  const { sides, ...confirmed } = confirm(accepting);
+  const owner = change(sides[1], { report: { state } });
+  const changed = { ...confirmed, sides: [sides[0], owner] as const, primary: owner };
+  expect(hasUncheckedBackup(restore({}, {}), changed, sides[0])).toBe(isUnchecked);
+});
+
 test.each<[string, Partial<PairView>, number | undefined, boolean]>([
   ["that has never been in sync", {}, undefined, true],
   ["that was last in sync before the override", {}, 3, true],

@@ -65,6 +65,7 @@ export function findBackupCheck(
     (checkUntil !== undefined && (context.observed.nowMs < Date.parse(checkUntil) || hasProvedNewer(side, term)));
   const owner = peerOf(view, side);
   // The pass that sees the owner run ends the side's hold, so it must also withdraw its pod.
+  // Stryker disable next-line OptionalChaining: a confirmation is a part of this note
   const isOpen = isAwaited && view.notes.override?.otherVolumesOn === owner.node && findRunningSide(view) !== owner;
   // Without all its claims, a side gets no QEMU.
   const isComplete = listWritableClaims(context, side).every(({ uid }) => uid !== undefined);
@@ -97,22 +98,21 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
 
 /** Lists the side's claims that came from a backup, unless the VM has used them since. */
 function listRestoredClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
-  const { claims, override } = view.notes;
+  const { claims } = view.notes;
   // A stand-in has no recorded claims yet. Its new ones count only if they are listed, because a webhook may give them a selector.
-  const isRestored = ({ uid = "", claim }: WritableClaim): boolean =>
-    side.isOrigin || claims?.[side.node] !== undefined
-      ? isRestoredClaim(view, claim)
-      : override?.restoredClaims?.includes(uid) === true;
+  const isKnown = side.isOrigin || claims?.[side.node] !== undefined;
+  const isRestored = ({ claim }: WritableClaim): boolean =>
+    isKnown ? isRestoredClaim(view, claim) : isListedClaim(view, claim);
   return hasRecordedClaim(context, view, side) ? [] : listWritableClaims(context, side).filter(isRestored);
 }
 
+const isListedClaim = ({ notes }: PairView, claim: Claim | undefined): boolean =>
+  notes.override?.restoredClaims?.some((uid) => uid === claim?.metadata.uid) === true;
+
 /** True if the claim has a backup's data, or will get it. The note lacks a claim that was restored after the confirmation. */
-export function isRestoredClaim({ notes }: PairView, claim: Claim | undefined): boolean {
-  const listed = notes.override?.restoredClaims;
-  if (listed === undefined || claim === undefined) {
-    return false;
-  }
-  return listed.some((uid) => uid === claim.metadata.uid) || hasBackupSource(claim);
+export function isRestoredClaim(view: PairView, claim: Claim | undefined): boolean {
+  const isRestore = view.notes.override?.restoredClaims !== undefined;
+  return isListedClaim(view, claim) || (isRestore && claim !== undefined && hasBackupSource(claim));
 }
 
 /**

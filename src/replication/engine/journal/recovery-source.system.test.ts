@@ -286,6 +286,17 @@ test("the stamps of 0.2.0 and 0.3.0 are accepted", async () => {
   expect(await isKnownAfterStop(true, writeOldStamps)).toBe(true);
 });
 
+test("a QEMU whose disks are reopened retains their marks", async () => {
+  await courier.connect(socketPath());
+  await write(20);
+  await expectPoint();
+  await courier.cut();
+  const disks = SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: pathOf(disk) }));
+  source.openDisks({ disks, writer: "1/1", writerBefore: null, settle: () => Promise.resolve() });
+  await courier.connect(socketPath());
+  expect((await expectPoint()).wasKnown).toBe(true);
+});
+
 test("disks that were rewritten between two QEMUs of one engine are compared", async () => {
   await courier.connect(socketPath());
   await write(20);
