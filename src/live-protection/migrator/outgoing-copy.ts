@@ -75,6 +75,8 @@ export class OutgoingCopy {
   #hasMigrated = false;
   #pauseLimitMs = 0;
   #isSwitching = false;
+  /** From then on the relay hides the end of the target from QEMU. */
+  #isTargetLoaded = false;
   #stopSwitchTimer = (): void => undefined;
 
   constructor(options: OutgoingCopyOptions) {
@@ -156,6 +158,7 @@ export class OutgoingCopy {
       readOffer: () => this.#readOffer(),
       onMessage: (message) => {
         if (message.tag === "loaded") {
+          this.#isTargetLoaded = true;
           this.#stopSwitchTimer();
         } else if (message.tag === "drained") {
           this.#catchUp.onDrained();
@@ -249,10 +252,11 @@ export class OutgoingCopy {
     } else if (status === "pre-switchover") {
       this.#isSwitching = true;
       this.#stopped.resolve();
+    } else if (status === "cancelling" || (status === "failed" && this.#isTargetLoaded)) {
+      // A cancellation first shuts the return path, so a QEMU that waits on it may report a failure instead.
+      this.#fail("Interrupted", "somebody has cancelled QEMU's migration");
     } else if (status === "failed") {
       this.#fail("TargetLost", "QEMU's migration has failed; the log of the new VMI's QEMU may say why");
-    } else if (status === "cancelling") {
-      this.#fail("Interrupted", "somebody has cancelled QEMU's migration");
     }
   }
 
