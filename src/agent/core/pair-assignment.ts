@@ -93,9 +93,6 @@ export function planPair(
   // A pair that was restored from a backup has no status, but its annotations show that the guest has run.
   const recordedTerm = readRecordedTerm(notes);
   const reports = status?.sides ?? [];
-  const isUserClaim = (disk: string): boolean =>
-    (notes?.origin === node && notes.copiedToOrigin?.includes(disk) !== true) ||
-    readHeldClaims(notes, own.vmi.name)?.has(disk) === true;
   const hadRecord = recordedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
   return {
     assignment: {
@@ -105,12 +102,7 @@ export function planPair(
       firstPrimary: hadRecord ? peer.node : roles.primary,
       port,
       links: encodeLinks(own, peer),
-      disks: spec.disks.map((id) => ({
-        id,
-        device: qemuDeviceOf(id),
-        ...(spec.podDisks?.includes(id) === true ? { isOfPod: true } : {}),
-        ...(isUserClaim(id) && notes?.copied?.includes(id) === true ? { isOriginal: true } : {}),
-      })),
+      disks: encodeDisks(spec, notes, own),
       diskSizes: spec.diskSizes,
       ...encodeClaims(notes, own.vmi.name),
       ...encodeCd(notes, node),
@@ -155,6 +147,22 @@ type LinkEnds = Pick<GuestPair["spec"]["sides"][number], "links">;
 
 const encodeLinks = (own: LinkEnds, peer: LinkEnds): Link[] =>
   own.links.map(({ name, host }, index) => ({ name, localHost: host, peerHost: peer.links[index]?.host ?? "" }));
+
+function encodeDisks(
+  spec: GuestPair["spec"],
+  notes: GuestNotes | undefined,
+  { node, vmi }: GuestPair["spec"]["sides"][number],
+): GuestAssignment["disks"] {
+  const isUserClaim = (disk: string): boolean =>
+    (notes?.origin === node && notes.copiedToOrigin?.includes(disk) !== true) ||
+    readHeldClaims(notes, vmi.name)?.has(disk) === true;
+  return spec.disks.map((id) => ({
+    id,
+    device: qemuDeviceOf(id),
+    ...(spec.podDisks?.includes(id) === true ? { isOfPod: true } : {}),
+    ...(isUserClaim(id) && notes?.copied?.includes(id) === true ? { isOriginal: true } : {}),
+  }));
+}
 
 const encodeClaims = (notes: GuestNotes | undefined, vmi: string): Pick<GuestAssignment, "claims"> =>
   omitUndefined({ claims: notes?.blockClaims?.[vmi] });
