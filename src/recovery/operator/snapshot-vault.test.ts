@@ -46,7 +46,10 @@ test.each([
       metadata: { ownerReferences: [{ uid: "role-1" }] },
       spec: { target: { endpoint } },
     });
-    expect(objects.get("ConfigMap twinrun-restore-key")).toMatchObject({ data: { key: "ed25519-public" } });
+    expect(objects.get("ConfigMap twinrun-restore-key")).toMatchObject({
+      metadata: { ownerReferences: [{ uid: "role-1" }] },
+      data: { key: "ed25519-public" },
+    });
   },
 );
 

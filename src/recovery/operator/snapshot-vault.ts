@@ -32,9 +32,11 @@ const GENERATED_SECRET = "twinrun-vault-key";
 const RESTORE_KEY_MAP = "twinrun-restore-key";
 /** On the vault's claim, which lasts as long as the data: the Secret that the vault was last given. */
 const KEY_ANNOTATION = "twinrun.dev/encryption-secret";
-/** The chart has this ClusterRole only while snapshots are enabled. It owns the DRPolicy, which is therefore deleted with it. */
+/** The chart has this ClusterRole only while snapshots are enabled. It owns the DRPolicy and the ConfigMap, which are deleted with it. */
 const OWNER = { apiVersion: "rbac.authorization.k8s.io/v1", kind: "ClusterRole", name: "twinrun-operator-snapshots" };
 const OWNER_KIND = { apiVersion: OWNER.apiVersion, kind: OWNER.kind, plural: "clusterroles", namespaced: false };
+
+type Owners = NonNullable<KubeObject["metadata"]["ownerReferences"]>;
 
 const CHECK_MS = 30_000;
 const RETRY_MS = 2_000;
@@ -66,8 +68,10 @@ export class SnapshotVault {
       return false;
     }
     this.keyProblem = await this.#ensureKey(claim);
-    // The policy comes first, so that it exists once the vault's pod is ready.
-    return (await this.#applyPolicy()) && this.#publishRestoreKey();
+    const owner = await this.#options.cluster.read({ kind: OWNER_KIND, name: OWNER.name });
+    const owners = [{ ...OWNER, uid: present(owner?.metadata.uid, `ClusterRole ${OWNER.name} allows this request`) }];
+    // The vault's pod waits for the ConfigMap, so the policy exists once that pod is ready. An earlier ConfigMap must not remain.
+    return (await this.#applyPolicy(owners)) && this.#publishRestoreKey(owners);
   }
 
   /** Generates a key only for a volume that never had one, because a new key would not open its points. */
@@ -91,15 +95,13 @@ export class SnapshotVault {
   }
 
   /** Owns only the target, so that an administrator can change the other fields. Agents use the host's DNS, hence the address. */
-  async #applyPolicy(): Promise<boolean> {
+  async #applyPolicy(ownerReferences: Owners): Promise<boolean> {
     const { cluster } = this.#options;
     const host = readText(await this.#read(kinds.service, SERVICE), "spec", "clusterIP");
     if (host === undefined || (await this.#read(kinds.secret, SNAPSHOT_TLS_SECRET)) === undefined) {
       return false;
     }
-    const owner = await cluster.read({ kind: OWNER_KIND, name: OWNER.name });
-    const uid = present(owner?.metadata.uid, `ClusterRole ${OWNER.name} allows this request`);
-    const metadata = { name: SNAPSHOT_POLICY, ownerReferences: [{ ...OWNER, uid }] };
+    const metadata = { name: SNAPSHOT_POLICY, ownerReferences };
     const endpoint = formatHostPort({ host, port: VAULT_PORT });
     const spec = { target: { endpoint, credentialsSecretRef: { name: SNAPSHOT_TLS_SECRET } } };
     await cluster.apply({ apiVersion: API_VERSION, kind: "DRPolicy", metadata, spec }, OPERATOR_FIELD_MANAGER);
@@ -107,11 +109,11 @@ export class SnapshotVault {
   }
 
   /** A ConfigMap, because mounting the Secret would let the vault's node read the private key. */
-  async #publishRestoreKey(): Promise<boolean> {
+  async #publishRestoreKey(ownerReferences: Owners): Promise<boolean> {
     const { cluster, restoreKey } = this.#options;
     const key = await restoreKey.reconcile();
     if (key !== undefined) {
-      const metadata = this.#encodeMetadata(RESTORE_KEY_MAP);
+      const metadata = { ...this.#encodeMetadata(RESTORE_KEY_MAP), ownerReferences };
       await cluster.apply({ apiVersion: "v1", kind: "ConfigMap", metadata, data: { key } }, OPERATOR_FIELD_MANAGER);
     }
     return key !== undefined;

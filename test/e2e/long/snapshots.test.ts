@@ -142,7 +142,9 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
     async () => {
       const key = await readKey();
       await platform.helm(["rollback", "twinrun", "1", "--wait"]);
-      await waitUntil("the DRPolicy is gone", async () => (await inSystem("get", "drpolicies", "-o", "name")) === "");
+      const owned = ["drpolicy/twinrun-snapshots", "configmap/twinrun-restore-key"];
+      const isGone = async (): Promise<boolean> => (await inSystem("get", ...owned, "--ignore-not-found")) === "";
+      await waitUntil("the DRPolicy and the vault's restore key are gone", isGone);
       await expect(run("snapshot", "shop")).rejects.toThrow("snapshots.enabled=true");
       expect(await runPage(enable)).not.toContain(backUp);
       expect(await readKey()).toBe(key);
