@@ -32,7 +32,7 @@ const GENERATED_SECRET = "twinrun-vault-key";
 const RESTORE_KEY_MAP = "twinrun-restore-key";
 /** On the vault's claim, which lasts as long as the data: the Secret that the vault was last given. */
 const KEY_ANNOTATION = "twinrun.dev/encryption-secret";
-/** The chart has this ClusterRole only while snapshots are enabled. It owns the DRPolicy and the ConfigMap, which are deleted with it. */
+/** The chart has this ClusterRole only while snapshots are enabled. The DRPolicy and the ConfigMap are deleted with it. */
 const OWNER = { apiVersion: "rbac.authorization.k8s.io/v1", kind: "ClusterRole", name: "twinrun-operator-snapshots" };
 const OWNER_KIND = { apiVersion: OWNER.apiVersion, kind: OWNER.kind, plural: "clusterroles", namespaced: false };
 
