@@ -104,7 +104,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   });
 
   scenario(
-    "a slow disk causes one notification with the volume and a command, and one more when that has helped",
+    "a slow disk causes one notification with the volume and a command, and one more after its repair",
     async () => {
       const { node, volume } = await monitored.findDatabase();
       await platform.waitForProtectedVm(
@@ -115,8 +115,8 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
       await platform.lab.provideFaultyVolumes().inject(node, "crowded");
       const slow = (await waitForNotifications(`firing ${incident}`, sinceMs)).at(-1);
       expect(slow?.summary).toMatch(new RegExp(`${volume}.*${node}`));
-      const [, command = ""] = /kubectl twinrun (switchover .*)$/.exec(slow?.remedy ?? "") ?? [];
-      await twinrun(platform, ...command.split(" "));
+      // monitoring.test.ts runs the command. Here it would move the database to the watchdog's node.
+      expect(slow?.remedy).toMatch(new RegExp(`^Repair the storage .* kubectl patch pvm .*${WATCHDOG_NODE}`));
       await platform.lab.provideFaultyVolumes().repair(node);
       const heads = listHeads(await waitForNotifications(`resolved ${incident}`, sinceMs));
       expect(heads.filter((head) => head.includes("Service"))).toEqual([`firing ${incident}`, `resolved ${incident}`]);
