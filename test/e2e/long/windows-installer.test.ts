@@ -84,7 +84,8 @@ describeOnCluster(import.meta.filename)("a Windows VM from the console", () => {
         const cds = readFileSync(`/proc/${qemuOf(guest, node)}/cmdline`, "utf8")
           .split("\0")
           .filter((argument) => argument.includes("ide-cd"));
-        expect(cds).toEqual([expect.stringContaining("ua-iso"), expect.stringContaining("ua-drivers")]);
+        // The last one is the empty drive that every new VM gets.
+        expect(cds).toEqual(["ua-iso", "ua-drivers", "twinrun-cd"].map((id) => expect.stringContaining(id)));
       }
 
       await platform.lab.powerOff("node-a");
