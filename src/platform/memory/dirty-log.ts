@@ -48,8 +48,8 @@ const ERRORS: Readonly<Record<number, string>> = {
   [STATUS.noSymbols]: "this QEMU does not export its dirty log: use a QEMU that was built with modules",
   [STATUS.notStarted]: "QEMU's dirty log is not started",
   [STATUS.noMemory]: "QEMU has no memory for its dirty log: raise its memory limit",
-  [STATUS.migrating]: "a migration uses QEMU's dirty log: wait for it to end, or cancel it",
-  [STATUS.selfTestFailed]: "the self-test of QEMU's dirty log failed: report the QEMU version and the VM's devices",
+  [STATUS.migrating]: "QEMU's dirty log is in use by a migration: wait for that to end, or cancel it",
+  [STATUS.selfTestFailed]: "QEMU's dirty log has failed its self-test: report the QEMU version and the VM's devices",
 };
 /** Covers every ROM and device buffer, and neither main nor display memory. */
 const COMPARED_BYTES_MAX = 2 ** 21;
