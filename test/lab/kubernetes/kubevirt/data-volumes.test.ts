@@ -18,7 +18,8 @@ test.each([
   const image = join(root, diskPathOf("data"));
   try {
     mkdirSync(dirname(image), { recursive: true });
-    await fillVolume("data", { spec: { ...spec, source: { blank: {} } } } as unknown as DataVolume, root, {});
+    const dataVolume = { metadata: { name: "data" }, spec: { ...spec, source: { blank: {} } } };
+    await fillVolume("data", dataVolume as unknown as DataVolume, root, {});
     expect(statSync(image).size).toBe(imageMiB * 2 ** 20);
   } finally {
     rmSync(root, { recursive: true });
