@@ -215,7 +215,7 @@ describe.each(await provideContractBuilds())("$name", (build) => {
     async () => {
       const { guest, copy } = await start({ build, extra: ["-object", "memory-backend-ram,id=unused,size=8M"] });
       await copy.copyRunning();
-      expect(copy.memory.fallbackReasons[0]).toMatch(/^dirtyLog: .* failed its self-test/);
+      expect(copy.memory.fallbackReasons[0]).toMatch(/^dirtyLog: QEMU's dirty log has failed its self-test/);
       await guest.waitForTick(guest.lastTick() + 5);
       expect(await copy.listStale()).toEqual([]);
     },
