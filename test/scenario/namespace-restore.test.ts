@@ -2,9 +2,11 @@
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
 import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
+import { POPULATED_ANNOTATION } from "../../src/cluster/core/objects/backup-tools.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type Json, mergeJson, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
+import { type Json, mergeJson, parseJsonObject, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planProtectedVm } from "../../src/operator/core/protected-vm.ts";
 import { asRestoredFrom } from "../fixtures/cluster/restored-object.ts";
 import { LOCAL_ANNOTATION, nameOf } from "./cluster.ts";
@@ -477,6 +479,53 @@ describe("the newer replica's claim, if it is restored only after the confirmati
     await run(scenario, "wait 3; force web node-a certain; wait 3");
     const dataSource = { apiGroup: "cdi.kubevirt.io", kind: "VolumeCloneSource" };
     restore(scenario, changeObjects(backup, CLAIM, { spec: { dataSource } }));
+    expect(isStored(scenario, newest)).toBe(true);
+    await run(scenario, "wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+  });
+
+  const importer = { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "importer" };
+
+  test.each([
+    ["a Block volume", BLOCK_VM, importer],
+    ["an image", VMS.template, importer],
+    // CDI gives a claim a data source only if its storage has a CSI driver.
+    ["an image on storage without a CSI driver", VMS.template, null],
+  ])("is retained if CDI imports it: %s", async (_, create, dataSource) => {
+    const scenario = await start();
+    const { backup, newest } = await restoreEarlyPart(scenario, create, withoutRecords);
+    await run(scenario, "wait 3; force web node-a certain; wait 3");
+    const { cluster } = scenario;
+    const late = present(
+      cluster.listKind("DataVolume").find(({ metadata }) => cluster.get(CLAIM, metadata) === undefined),
+      "a DataVolume without a claim",
+    );
+    const source = { blank: null, http: { url: "https://backups.example.com/web.img" } };
+    const annotations = { [POPULATED_ANNOTATION]: null };
+    cluster.put(mergeJson(late, { metadata: { annotations }, spec: { source } }) as ClusterObject);
+    cluster.setStatus("DataVolume", late.metadata, { phase: "Succeeded" });
+    restore(scenario, changeObjects(backup, CLAIM, { spec: { dataSource } }));
+    expect(isStored(scenario, newest)).toBe(true);
+    // The boot waits for the record of an image until the confirmation is repeated.
+    await run(scenario, create === BLOCK_VM ? "wait 24" : "wait 24; force web node-a certain; wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  });
+
+  test("is retained if the backup was taken before its first sync was recorded", async () => {
+    const scenario = await start();
+    const forgetClaims = (backup: Backup): Backup => {
+      const { metadata } = present(
+        backup.objects.find(({ kind }) => kind === "ProtectedVM"),
+        "a ProtectedVM",
+      );
+      const summary = parseJsonObject(metadata.annotations?.[SUMMARY_ANNOTATION]);
+      const text = JSON.stringify(mergeJson(summary, { notes: { claims: { "node-b": null } } }));
+      return changeObjects(backup, "ProtectedVM", { metadata: { annotations: { [SUMMARY_ANNOTATION]: text } } });
+    };
+    const { backup, newest } = await restoreEarlyPart(scenario, BLOCK_VM, forgetClaims);
+    await run(scenario, "wait 3; force web node-a certain; wait 3");
+    restore(scenario, backup);
     expect(isStored(scenario, newest)).toBe(true);
     await run(scenario, "wait 24");
     expect(isStored(scenario, newest)).toBe(true);

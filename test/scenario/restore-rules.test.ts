@@ -5,6 +5,7 @@ import { encodeOverrideRequest, requestAnnotations } from "../../src/api/request
 import { RETIRED_VOLUMES_MAX, type RetiredNote } from "../../src/api/retired-volumes.ts";
 import { type PairSide, type PairView, viewPair } from "../../src/cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../src/cluster/core/guest/plan-types.ts";
+import { POPULATED_ANNOTATION } from "../../src/cluster/core/objects/backup-tools.ts";
 import { ID_ANNOTATION, SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { planLauncherPods } from "../../src/cluster/core/pair/launcher-pods.ts";
 import type { GuestContext } from "../../src/cluster/core/pair/pair-spec.ts";
@@ -16,6 +17,7 @@ import {
 } from "../../src/cluster/core/sides/override-loser.ts";
 import { findAnyContext } from "../../src/cluster/core/sides/pinned-context.ts";
 import { findHeldSide, findRestoredBootBlocker } from "../../src/cluster/core/sides/restored-peer.ts";
+import { trimDataVolume } from "../../src/cluster/informers/cache-transforms.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, parseJsonObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planSummary, readSummary } from "../../src/operator/core/restore/replica-summary.ts";
@@ -326,7 +328,7 @@ const accepting = { ...older, isRetired: null };
 const released = { released: { node: "node-a", term: 4 } };
 const unlisted = { restoredClaims: ["other"] };
 
-const BLANK = { dataSource: { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "blank" } };
+const IMPORTER = { dataSource: { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "importer" } };
 const SNAPSHOT = { dataSource: { apiGroup: "snapshot.storage.k8s.io", kind: "VolumeSnapshot", name: "snapshot" } };
 const MOVER = { selector: { matchLabels: { restore: "first" } } };
 /** Only Velero labels what it restores. */
@@ -353,7 +355,6 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   ["is on a Block volume and has not reported", BLOCK, null, {}, "loser"],
   ["is on a Block volume that was released", BLOCK, accepting, released, "standby"],
   ["is on a Block volume from after the restore", BLOCK, accepting, unlisted, "standby"],
-  ["is on a Block volume that CDI has created blank", filledBy(BLANK), accepting, unlisted, "standby"],
   ["is on a Block volume that was restored late from a snapshot", filledBy(SNAPSHOT), accepting, unlisted, "loser"],
   ["is on a Block volume that was restored late by a data mover", filledBy(MOVER), accepting, unlisted, "loser"],
   ["is on a Block volume from a snapshot, without a restore", filledBy(SNAPSHOT), accepting, null, "standby"],
@@ -370,6 +371,33 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   const [restored, confirmed] = [restore({}, claim), { ...confirm(report, note), isInSync: false }];
   expect(findOverrideLoser(restored, confirmed)?.node).toBe(expected === "loser" ? "node-a" : undefined);
   expect(findRestoredCopy(restored, confirmed)?.node).toBe(expected === "released copy" ? "node-a" : undefined);
+});
+
+const blankVolume = { spec: { source: { blank: {} } } };
+const importedVolume = { spec: { source: { http: { url: "https://backups.example.com/web.img" } } } };
+const populated = (volume: Json): Json =>
+  mergeJson(volume, { metadata: { annotations: { [POPULATED_ANNOTATION]: "web-disk" } } });
+
+test.each<[string, Json, Json | undefined, boolean]>([
+  ["that CDI creates blank", IMPORTER, blankVolume, false],
+  ["that CDI creates blank without a CSI driver", {}, blankVolume, false],
+  ["that CDI imports", IMPORTER, importedVolume, true],
+  ["that CDI imports without a CSI driver", {}, importedVolume, true],
+  ["whose DataVolume names a DataSource", {}, { spec: { sourceRef: { name: "backup" } } }, true],
+  ["that is imported without a DataVolume", IMPORTER, undefined, true],
+  ["that is imported for a restored DataVolume", IMPORTER, populated(blankVolume), true],
+  ["that is created empty for a restored DataVolume", {}, populated(importedVolume), false],
+  ["from a snapshot, beside a blank DataVolume", SNAPSHOT, blankVolume, true],
+  ["without a source or a DataVolume", {}, undefined, false],
+])("whether a late claim %s has a backup's data", (_, spec, volume, expected) => {
+  const restored = restore({}, filledBy(spec));
+  const findDataVolume: Observed["findDataVolume"] = (metadata) =>
+    volume === undefined || metadata.namespace !== "shop"
+      ? undefined
+      : trimDataVolume(change({ apiVersion: "cdi.kubevirt.io/v1beta1", kind: "DataVolume", metadata }, volume));
+  const changed = { ...restored, observed: { ...restored.observed, findDataVolume } };
+  const confirmed = confirm(accepting, unlisted);
+  expect(hasUncheckedBackup(changed, confirmed, confirmed.sides[0])).toBe(expected);
 });
 
 test.each<[string, boolean, Json, Json, boolean]>([

@@ -256,6 +256,7 @@ export function trimDataVolume(object: RawObject): Trimmed<DataVolume> {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: { ...trimToTwinrunKeys(object, { annotations: [POPULATED_ANNOTATION] }), ...trimOwners(object) },
+    spec: { source: { blank: (object as DataVolume).spec?.source?.blank } },
     status: { phase, restartCount },
   };
 }

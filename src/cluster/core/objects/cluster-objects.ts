@@ -16,7 +16,10 @@ import type { V1PersistentVolumeSpec } from "@kubernetes/client-node/dist/gen/mo
 import type { V1PodStatus } from "@kubernetes/client-node/dist/gen/models/V1PodStatus.js";
 import type { V1StorageClass } from "@kubernetes/client-node/dist/gen/models/V1StorageClass.js";
 import type { V1Taint } from "@kubernetes/client-node/dist/gen/models/V1Taint.js";
-import type { V1beta1DataVolumeStatus } from "@kubevirt-ui-ext/kubevirt-api/containerized-data-importer";
+import type {
+  V1beta1DataVolumeSource,
+  V1beta1DataVolumeStatus,
+} from "@kubevirt-ui-ext/kubevirt-api/containerized-data-importer";
 import type * as kubevirt from "@kubevirt-ui-ext/kubevirt-api/kubevirt";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { ObjectMeta } from "../../../api/object-meta.ts";
@@ -142,6 +145,7 @@ export type Volume = ObjectHead & { readonly spec?: Validated<V1PersistentVolume
 export type StorageClass = ObjectHead & Partial<Validated<V1StorageClass, "provisioner" | "allowVolumeExpansion">>;
 
 export type DataVolume = ObjectHead & {
+  readonly spec?: { readonly source?: Validated<V1beta1DataVolumeSource, "blank"> | undefined } | undefined;
   readonly status?: Validated<V1beta1DataVolumeStatus, "phase" | "restartCount">;
 };
 

@@ -9,7 +9,7 @@ import { isRetiredBy } from "../../../replication/core/generation.ts";
 import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
-import { hasBackupSource } from "../objects/backup-tools.ts";
+import { hasDataMover, hasDataSource } from "../objects/backup-tools.ts";
 import type { Claim, PairReport } from "../objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -98,21 +98,27 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
 
 /** Lists the side's claims that came from a backup, unless the VM has used them since. */
 function listRestoredClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
-  const { claims } = view.notes;
-  // A stand-in has no recorded claims yet. Its new ones count only if they are listed, because a webhook may give them a selector.
-  const isKnown = side.isOrigin || claims?.[side.node] !== undefined;
+  // A stand-in has no recorded claims yet. A webhook may give each new claim a selector, so there it does not show a data mover.
+  const mayHaveMover = side.isOrigin || view.notes.claims?.[side.node] !== undefined;
   const isRestored = ({ claim }: WritableClaim): boolean =>
-    isKnown ? isRestoredClaim(view, claim) : isListedClaim(view, claim);
+    isRestoredClaim(context.observed, view, claim, { mayHaveMover });
   return hasRecordedClaim(context, view, side) ? [] : listWritableClaims(context, side).filter(isRestored);
 }
 
-const isListedClaim = ({ notes }: PairView, claim: Claim | undefined): boolean =>
-  notes.override?.restoredClaims?.some((uid) => uid === claim?.metadata.uid) === true;
-
 /** True if the claim has a backup's data, or will get it. The note lacks a claim that was restored after the confirmation. */
-export function isRestoredClaim(view: PairView, claim: Claim | undefined): boolean {
-  const isRestore = view.notes.override?.restoredClaims !== undefined;
-  return isListedClaim(view, claim) || (isRestore && claim !== undefined && hasBackupSource(claim));
+export function isRestoredClaim(
+  observed: Observed,
+  { notes }: PairView,
+  claim: Claim | undefined,
+  { mayHaveMover }: { readonly mayHaveMover: boolean },
+): boolean {
+  const listed = notes.override?.restoredClaims;
+  if (listed === undefined || claim === undefined) {
+    return false;
+  }
+  const { namespace = "", name, uid } = claim.metadata;
+  const isFilled = hasDataSource(claim, observed.findDataVolume({ namespace, name }));
+  return listed.some((each) => each === uid) || isFilled || (mayHaveMover && hasDataMover(claim));
 }
 
 /**

@@ -119,8 +119,10 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
   const isPrepared = ({ disk, volume }: DiskVolume): boolean =>
     isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
   // A claim that is still being restored looks like an empty one.
+  const isRestored = ({ claim }: StoredVolume): boolean =>
+    isRestoredClaim(observed, view, claim, { mayHaveMover: true });
   const decide = ({ volume }: DiskVolume): Verdict =>
-    continuedBy !== undefined && !isRestoredClaim(view, volume.claim) && (isContinued || isEmptyOrNew(view, volume))
+    continuedBy !== undefined && !isRestored(volume) && (isContinued || isEmptyOrNew(view, volume))
       ? { reason: "Replaced", continuedBy, review }
       : { reason: "Diverged", review };
   const content = mayBeBackedUpCopy(context, view, side) ? undefined : readContent(side);
