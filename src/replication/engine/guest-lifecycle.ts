@@ -5,6 +5,7 @@ import type { FoundGuest } from "../core/assignment.ts";
 import type { StandbyPosition } from "../core/messages.ts";
 import type { ExitReason, FoundGuestState } from "../core/side-state.ts";
 import { readStartTime } from "../../platform/memory/guest-process.ts";
+import { areDisksAt } from "./changes/held-disks.ts";
 import type { EngineParts } from "./engine-parts.ts";
 
 export class GuestLifecycle {
@@ -60,8 +61,9 @@ export class GuestLifecycle {
       return false;
     }
     try {
-      const position = await this.#parts.attached.takeHolding();
-      const holds = this.#areDisksAsLeft ? position : null;
+      const { attached, changes } = this.#parts;
+      const held = await attached.takeHolding();
+      const holds = held !== null && areDisksAt(held, changes.standby.describe(attached.standbyDisks)) ? held : null;
       this.#parts.log.info({ holds }, "reusing the waiting QEMU");
       if (await this.#parts.volumeGuard.check("standby", holds !== null)) {
         this.#postGuestReady(holds);
@@ -71,12 +73,6 @@ export class GuestLifecycle {
       this.#parts.log.warn({ error }, "the waiting QEMU cannot be reused and is replaced");
       return false;
     }
-  }
-
-  /** True if the change record vouches for each disk. A delta compares nothing, and the disks may have been rewritten in place. */
-  get #areDisksAsLeft(): boolean {
-    const { changes, attached } = this.#parts;
-    return changes.standby.describe(attached.standbyDisks).disks.every(({ doubt }) => doubt === null);
   }
 
   /**

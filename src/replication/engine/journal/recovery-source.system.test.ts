@@ -297,7 +297,14 @@ test("a QEMU whose disks are reopened retains their marks", async () => {
   expect((await expectPoint()).wasKnown).toBe(true);
 });
 
-test("disks that were rewritten between two QEMUs of one engine are compared", async () => {
+test.each([
+  ["two primaries", { writer: "1/1" }, { writer: "2/2" }],
+  ["two standbys", { writer: null, standby: "1/1" }, { writer: null, standby: "2/2" }],
+  ["a standby and a primary that boots", { writer: null, standby: "1/1" }, { writer: "2/2" }],
+])("disks that were rewritten between the QEMUs of %s in one engine are compared", async (_, first, second) => {
+  const disks = SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: pathOf(disk) }));
+  const common = { disks, writerBefore: null, settle: () => Promise.resolve() };
+  source.openDisks({ ...common, ...first });
   await courier.connect(socketPath());
   await write(20);
   await expectPoint();
@@ -305,8 +312,7 @@ test("disks that were rewritten between two QEMUs of one engine are compared", a
   await sleep(20); // File times advance with the kernel's tick.
   contents[0]?.fill(7);
   writeFileSync(pathOf(0), present(contents[0], "a disk"));
-  const disks = SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: pathOf(disk) }));
-  source.openDisks({ disks, writer: "2/2", writerBefore: null, settle: () => Promise.resolve() });
+  source.openDisks({ ...common, ...second });
   await courier.connect(socketPath());
   expect((await expectPoint()).wasKnown).toBe(false);
 });

@@ -28,7 +28,7 @@ import {
   type SourceDisks,
   type UnmirroredWriteScan,
   areMarksComplete,
-  coversDisks,
+  continuesDisks,
   encodeDiskLayout,
   listDiskBytes,
 } from "./source-disks.ts";
@@ -175,9 +175,7 @@ export class RecoverySource implements DiskWriteWatcher {
       // The log outlasts a reboot of the host, unlike the run directory that refers to it.
       rm(finalLogPath(this.#spec, this.#options.guest), { force: true }).catch(() => undefined);
     }
-    // Between two QEMUs, a failback or a user may have rewritten the disks and the stored marks.
-    const isOtherQemu = (before?.writer ?? disks.writer) !== disks.writer;
-    if (this.#changedBlocks === undefined || before === undefined || isOtherQemu || !coversDisks(before, disks)) {
+    if (this.#changedBlocks === undefined || before === undefined || !continuesDisks(before, disks)) {
       this.#openChangedBlocks();
     } else if (encodeDiskLayout(before) === encodeDiskLayout(disks)) {
       this.#file?.setOwnership(this.#changedBlocks, { writer: disks.writer, standby: disks.standby });

@@ -42,7 +42,11 @@ export const encodeDiskLayout = ({ disks }: SourceDisks): string =>
 
 export const listDiskBytes = ({ disks }: SourceDisks): readonly number[] => disks.map(({ bytes }) => bytes);
 
-/** True if `after` has the same disks as `before`, and none is smaller. */
-export const coversDisks = (before: SourceDisks, after: SourceDisks): boolean =>
+/**
+ * True if the same QEMU has the same disks, and none is smaller. Between two QEMUs, a failback or a user may have rewritten the disks
+ * and the stored marks.
+ */
+export const continuesDisks = (before: SourceDisks, after: SourceDisks): boolean =>
+  (before.writer ?? before.standby) === (after.writer ?? after.standby) &&
   before.disks.length === after.disks.length &&
   before.disks.every(({ id, bytes }, index) => after.disks[index]?.id === id && after.disks[index].bytes >= bytes);
