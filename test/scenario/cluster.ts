@@ -126,6 +126,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   isolatesNeededHosts = true;
   findAttachment: Observed["findAttachment"];
   hasDataVolumes = true;
+  /** With a CSI driver, CDI names its importer as the data source of each claim, also of a blank one. */
+  hasCsiDriver = false;
   /** If set, new pods fail to start with this kubelet message. */
   startFailure: string | undefined;
   /** Limits that failure to one node. */
@@ -865,7 +867,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #fillVolume(volume: Stored): void {
     const isPopulated = volume.metadata.annotations?.["cdi.kubevirt.io/storage.prePopulated"] !== undefined;
     if (readText(volume.status, "phase") === undefined && !isPopulated) {
-      const spec = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
+      const dataSource = { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "importer" };
+      const requested = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
+      const spec = this.hasCsiDriver ? { ...requested, dataSource } : requested;
       this.put({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { ...nameOf(volume) }, spec });
     }
     if (readText(volume.status, "phase") !== "Succeeded") {

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
 import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
-import { POPULATED_ANNOTATION } from "../../src/cluster/core/objects/backup-tools.ts";
+import { IMPORT_ENDPOINT_ANNOTATION, POPULATED_ANNOTATION } from "../../src/cluster/core/objects/backup-tools.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -32,6 +32,7 @@ const run = (scenario: OperatorScenario, commands: string): Promise<void> =>
 
 async function start(commands = "", operatorDies = false): Promise<OperatorScenario> {
   const scenario = new OperatorScenario(operatorDies);
+  scenario.cluster.hasCsiDriver = true;
   await run(scenario, `node node-a; node node-b; ${commands}`);
   return scenario;
 }
@@ -484,30 +485,55 @@ describe("the newer replica's claim, if it is restored only after the confirmati
     expect(isStored(scenario, newest)).toBe(true);
   });
 
-  const importer = { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "importer" };
+  const importer = {
+    spec: { dataSource: { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "importer" } },
+  };
+  const url = "https://backups.example.com/web.img";
+  // Without a CSI driver, CDI gives a claim no data source.
+  const withoutCsi = { metadata: { annotations: { [IMPORT_ENDPOINT_ANNOTATION]: url } }, spec: { dataSource: null } };
 
-  test.each([
-    ["a Block volume", BLOCK_VM, importer],
-    ["an image", VMS.template, importer],
-    // CDI gives a claim a data source only if its storage has a CSI driver.
-    ["an image on storage without a CSI driver", VMS.template, null],
-  ])("is retained if CDI imports it: %s", async (_, create, dataSource) => {
-    const scenario = await start();
-    const { backup, newest } = await restoreEarlyPart(scenario, create, withoutRecords);
-    await run(scenario, "wait 3; force web node-a certain; wait 3");
-    const { cluster } = scenario;
+  /** Has the DataVolume that lacks its claim import the backup. The test provides that claim. */
+  function startImport({ cluster }: OperatorScenario): void {
     const late = present(
       cluster.listKind("DataVolume").find(({ metadata }) => cluster.get(CLAIM, metadata) === undefined),
       "a DataVolume without a claim",
     );
-    const source = { blank: null, http: { url: "https://backups.example.com/web.img" } };
-    const annotations = { [POPULATED_ANNOTATION]: null };
-    cluster.put(mergeJson(late, { metadata: { annotations }, spec: { source } }) as ClusterObject);
-    cluster.setStatus("DataVolume", late.metadata, { phase: "Succeeded" });
-    restore(scenario, changeObjects(backup, CLAIM, { spec: { dataSource } }));
+    const spec = { source: { blank: null, http: { url } } };
+    cluster.put(mergeJson(edit(late, { annotations: { [POPULATED_ANNOTATION]: null } }), { spec }) as ClusterObject);
+    cluster.setStatus("DataVolume", late.metadata, { phase: "Pending" });
+  }
+
+  test.each([
+    ["a Block volume", BLOCK_VM, importer, 0],
+    ["an image", VMS.template, importer, 0],
+    ["an image on storage without a CSI driver", VMS.template, withoutCsi, 0],
+    ["a Block volume, while the watch of DataVolumes lags", BLOCK_VM, importer, 10],
+    ["a Block volume without a CSI driver, while the watch of DataVolumes lags", BLOCK_VM, withoutCsi, 10],
+  ])("is retained if CDI imports it: %s", async (...row) => {
+    const [, create, claim, lag] = row;
+    const scenario = await start();
+    const { backup, newest } = await restoreEarlyPart(scenario, create, withoutRecords);
+    await run(scenario, `wait 3; lag DataVolume ${lag}; force web node-a certain; wait 3`);
+    startImport(scenario);
+    restore(scenario, changeObjects(backup, CLAIM, claim));
     expect(isStored(scenario, newest)).toBe(true);
     // The boot waits for the record of an image until the confirmation is repeated.
-    await run(scenario, create === BLOCK_VM ? "wait 24" : "wait 24; force web node-a certain; wait 24");
+    await run(scenario, create === BLOCK_VM ? "wait 40" : "wait 24; force web node-a certain; wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+    expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  });
+
+  test.each([
+    ["a Block volume", BLOCK_VM],
+    ["an image", VMS.template],
+  ])("is retained if CDI creates it while no operator runs: %s", async (_, create) => {
+    const scenario = await start();
+    const { backup, newest } = await restoreEarlyPart(scenario, create, withoutRecords);
+    startImport(scenario);
+    await run(scenario, "wait 3; force web node-a certain; wait 20; operator off");
+    restore(scenario, changeObjects(backup, CLAIM, importer));
+    expect(isStored(scenario, newest)).toBe(true);
+    await run(scenario, "wait 15; operator on; wait 30");
     expect(isStored(scenario, newest)).toBe(true);
     expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
   });
@@ -800,4 +826,34 @@ test("a restored VM gets one stand-in, although a webhook gives each new claim a
     claims: 3,
     reason: "Protected",
   });
+});
+
+test("a restored VM gets one stand-in, although the watch of DataVolumes lags", async () => {
+  const [backup, scenario] = [backUp(await start(`${BLOCK_VM}; wait 12`)), await start()];
+  restore(scenario, backup);
+  await run(scenario, "wait 3; lag DataVolume 2; force web node-a certain; wait 60");
+  expect(readRetired(scenario)).toHaveLength(1);
+  expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+});
+
+test.each([
+  ["an image", VMS.template],
+  ["a Block volume", BLOCK_VM],
+])("a stale first replica that the backup lacks is resynced, although its template imports %s", async (_, create) => {
+  const [original, scenario] = [await start(create), await start()];
+  const source = { blank: null, http: { url: "https://images.example.com/golden.img" } };
+  const templates = readObjects(find(original), "spec", "virtualMachineTemplate", "spec", "dataVolumeTemplates");
+  const dataVolumeTemplates = templates.map((template) => mergeJson(template, { spec: { source } }));
+  const spec = { virtualMachineTemplate: { spec: { dataVolumeTemplates } } };
+  original.cluster.patch("ProtectedVM", nameOf(find(original)), { spec });
+  await run(original, `wait 12; ${RUN_ALONE_ON_B}`);
+  const backup = backUp(original);
+  const claims = backup.objects.filter(({ kind }) => kind === CLAIM).map(({ metadata }) => metadata.name);
+  const objects = backup.objects.filter(
+    ({ kind, metadata }) => kind !== "DataVolume" || claims.includes(metadata.name),
+  );
+  restore(scenario, { ...backup, objects });
+  await run(scenario, "wait 3; force web node-b certain; wait 40");
+  expectProtectedWith(scenario, "node-b", readWrite(original, "node-b"));
+  expect(readRetired(scenario)).toEqual([]);
 });

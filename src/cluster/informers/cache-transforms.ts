@@ -23,7 +23,12 @@ import {
   type Volume,
 } from "../core/objects/cluster-objects.ts";
 import { readPluggableParts, summarizeInstance, type InstanceStatus } from "../core/objects/instance-summary.ts";
-import { POPULATED_ANNOTATION, RESTORE_LABELS, SKIP_RESTORE_ANNOTATION } from "../core/objects/backup-tools.ts";
+import {
+  IMPORT_ENDPOINT_ANNOTATION,
+  POPULATED_ANNOTATION,
+  RESTORE_LABELS,
+  SKIP_RESTORE_ANNOTATION,
+} from "../core/objects/backup-tools.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
 import { DISRUPTIVE_REQUESTS } from "../core/objects/request-time.ts";
@@ -241,7 +246,13 @@ export function trimClaim(object: RawObject): Trimmed<Claim> {
     metadata: {
       ...trimToTwinrunKeys(object, {
         labels: [STATE_CLAIM_LABEL, ...RESTORE_LABELS],
-        annotations: [PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION, BETA_CLASS_ANNOTATION],
+        annotations: [
+          PREALLOCATED_ANNOTATION,
+          PROVISIONER_ANNOTATION,
+          SELECTED_NODE_ANNOTATION,
+          BETA_CLASS_ANNOTATION,
+          IMPORT_ENDPOINT_ANNOTATION,
+        ],
       }),
       ...trimOwners(object),
     },

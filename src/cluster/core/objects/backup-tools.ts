@@ -10,18 +10,37 @@ export const POPULATED_ANNOTATION = "cdi.kubevirt.io/storage.prePopulated";
 /** Names the DataVolume that may adopt this claim as it is. */
 export const POPULATED_FOR_ANNOTATION = "cdi.kubevirt.io/storage.populatedFor";
 
+/** Names the URL that CDI imports, on a claim whose storage has no CSI driver. */
+export const IMPORT_ENDPOINT_ANNOTATION = "cdi.kubevirt.io/storage.import.endpoint";
+
 /** The plugin restores no VMI with this annotation, because its controller creates it again. */
 export const SKIP_RESTORE_ANNOTATION = "cdi.kubevirt.io/velero.isOwned";
 
-/** True if a claim is filled from a snapshot, from another claim or by CDI's importer. `dataVolume` has the claim's name. */
-export function hasDataSource({ spec }: Claim, dataVolume: DataVolume | undefined): boolean {
-  if (dataVolume === undefined || dataVolume.metadata.annotations?.[POPULATED_ANNOTATION] !== undefined) {
-    return spec?.dataSource !== undefined;
-  }
-  // The claim does not show what CDI fills it with. On CSI storage even a blank one names the importer, and elsewhere none does.
-  const isOtherSource = spec?.dataSource !== undefined && spec.dataSource.kind !== "VolumeImportSource";
-  return isOtherSource || dataVolume.spec?.source?.blank === undefined;
+/** A claim and the DataVolume of its name. Either may be missing, or not in the operator's cache yet. */
+export type ClaimWithDataVolume = { readonly claim: Claim | undefined; readonly dataVolume: DataVolume | undefined };
+
+const CSI_IMPORTER = "VolumeImportSource";
+
+/** Undefined unless CDI creates the claim. */
+const findClaimCreator = ({ dataVolume }: ClaimWithDataVolume): DataVolume | undefined =>
+  dataVolume?.metadata.annotations?.[POPULATED_ANNOTATION] === undefined ? dataVolume : undefined;
+
+/** True if a claim is filled from a snapshot, from another claim or by an import, or will be once CDI has created it. */
+export function hasDataSource(volume: ClaimWithDataVolume): boolean {
+  const { metadata, spec } = volume.claim ?? {};
+  const creator = findClaimCreator(volume);
+  return (
+    (creator !== undefined && creator.spec?.source?.blank === undefined) ||
+    (spec?.dataSource !== undefined && spec.dataSource.kind !== CSI_IMPORTER) ||
+    metadata?.annotations?.[IMPORT_ENDPOINT_ANNOTATION] !== undefined
+  );
 }
 
-/** Velero's data mover selects the volume that it fills. */
-export const hasDataMover = ({ spec }: Claim): boolean => spec?.selector !== undefined;
+/**
+ * True for the marks that an empty claim can have too. Velero's data mover sets a selector, but so can a webhook. On CSI storage,
+ * CDI names its importer even for a blank claim, which only the DataVolume tells apart.
+ */
+export function mayHaveDataSource(volume: ClaimWithDataVolume): boolean {
+  const { selector, dataSource } = volume.claim?.spec ?? {};
+  return selector !== undefined || (dataSource !== undefined && findClaimCreator(volume) === undefined);
+}

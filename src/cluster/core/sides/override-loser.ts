@@ -9,8 +9,8 @@ import { isRetiredBy } from "../../../replication/core/generation.ts";
 import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
-import { hasDataMover, hasDataSource } from "../objects/backup-tools.ts";
-import type { Claim, PairReport } from "../objects/cluster-objects.ts";
+import { type ClaimWithDataVolume, hasDataSource, mayHaveDataSource } from "../objects/backup-tools.ts";
+import type { PairReport } from "../objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { hasImageFile, listWritableClaims, type WritableClaim } from "./owner-volumes.ts";
@@ -98,27 +98,28 @@ function findUnselectedSide(context: GuestContext, view: PairView): PairSide | u
 
 /** Lists the side's claims that came from a backup, unless the VM has used them since. */
 function listRestoredClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
-  // A stand-in has no recorded claims yet. A webhook may give each new claim a selector, so there it does not show a data mover.
-  const mayHaveMover = side.isOrigin || view.notes.claims?.[side.node] !== undefined;
-  const isRestored = ({ claim }: WritableClaim): boolean =>
-    isRestoredClaim(context.observed, view, claim, { mayHaveMover });
-  return hasRecordedClaim(context, view, side) ? [] : listWritableClaims(context, side).filter(isRestored);
+  // A stand-in has no recorded claims yet.
+  const isStandIn = !side.isOrigin && view.notes.claims?.[side.node] === undefined;
+  return hasRecordedClaim(context, view, side)
+    ? []
+    : listWritableClaims(context, side).filter((volume) => isRestoredClaim(view, volume, { isStandIn }));
 }
 
-/** True if the claim has a backup's data, or will get it. The note lacks a claim that was restored after the confirmation. */
+/**
+ * True if the claim has a backup's data, or will get it. The note lacks a claim that was restored after the confirmation. The claims
+ * of a stand-in count only with certainty, or the operator would retire each new one that it creates.
+ */
 export function isRestoredClaim(
-  observed: Observed,
   { notes }: PairView,
-  claim: Claim | undefined,
-  { mayHaveMover }: { readonly mayHaveMover: boolean },
+  volume: ClaimWithDataVolume,
+  { isStandIn }: { readonly isStandIn: boolean },
 ): boolean {
   const listed = notes.override?.restoredClaims;
-  if (listed === undefined || claim === undefined) {
+  if (listed === undefined) {
     return false;
   }
-  const { namespace = "", name, uid } = claim.metadata;
-  const isFilled = hasDataSource(claim, observed.findDataVolume({ namespace, name }));
-  return listed.some((each) => each === uid) || isFilled || (mayHaveMover && hasDataMover(claim));
+  const isListed = listed.some((uid) => uid === volume.claim?.metadata.uid);
+  return isListed || hasDataSource(volume) || (!isStandIn && mayHaveDataSource(volume));
 }
 
 /**

@@ -10,7 +10,7 @@ const spec = {
   domain: { devices: { disks: [{ name: "data" }] } },
 };
 const context = {
-  observed: { findClaim: () => undefined },
+  observed: { findDataVolume: () => undefined, findClaim: () => undefined },
   source: { spec, dataVolumeTemplates: [] },
   identity: { name: "web", namespace: "shop" },
 } as unknown as GuestContext;
@@ -29,7 +29,7 @@ test.each([
   ["ann", true],
   [FORCE_SOLE_USER, false],
 ])("an override by %s accepts a recreated claim: %s", (who, isAccepted) => {
-  const observed = { findClaim: () => ({ metadata: { uid: "uid-2" } }) };
+  const observed = { findDataVolume: () => undefined, findClaim: () => ({ metadata: { uid: "uid-2" } }) };
   const forced = { ...side, report: { override: { who, term: 2 } } } as PairSide;
   const notes = { inSyncTerm: 1, claims: { "node-a": { data: "uid-1" } } };
   const view = { term: 2, notes, sides: [forced, { node: "node-b" }] } as unknown as PairView;

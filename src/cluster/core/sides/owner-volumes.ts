@@ -4,7 +4,8 @@
  * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
 import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
-import { type Claim, isIntactClaim } from "../objects/cluster-objects.ts";
+import type { ClaimWithDataVolume } from "../objects/backup-tools.ts";
+import { isIntactClaim } from "../objects/cluster-objects.ts";
 import type { Survivor } from "../objects/deletion-rule.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
@@ -16,11 +17,10 @@ import type { GuestNotes } from "../../../api/notes-schema.ts";
 import { asText } from "../../../lib/json-merge.ts";
 
 /** `uid` and `claim` are undefined for a claim that is missing, is terminating, or has lost its volume. */
-export type WritableClaim = {
+export type WritableClaim = ClaimWithDataVolume & {
   readonly volume: string;
   readonly name: string;
   readonly uid: string | undefined;
-  readonly claim: Claim | undefined;
 };
 
 /** Includes the firmware state: a boot with an empty TPM would overwrite the keys on the other side. */
@@ -33,7 +33,8 @@ export function listWritableClaims(context: GuestContext, side: PairSide): reado
   const state = listSideState(context, side).map((each) => ({ volume: STATE_VOLUME, ...each }));
   return [...disks, ...state].map(({ volume, name, claim }) => {
     const intact = claim !== undefined && isIntactClaim(claim) ? claim : undefined;
-    return { volume, name: `${name.namespace}/${name.name}`, uid: intact?.metadata.uid, claim: intact };
+    const dataVolume = observed.findDataVolume(name);
+    return { volume, name: `${name.namespace}/${name.name}`, uid: intact?.metadata.uid, claim: intact, dataVolume };
   });
 }
 

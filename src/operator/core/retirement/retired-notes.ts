@@ -119,8 +119,8 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
   const isPrepared = ({ disk, volume }: DiskVolume): boolean =>
     isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
   // A claim that is still being restored looks like an empty one.
-  const isRestored = ({ claim }: StoredVolume): boolean =>
-    isRestoredClaim(observed, view, claim, { mayHaveMover: true });
+  const isRestored = (volume: StoredVolume): boolean =>
+    isRestoredClaim(view, { claim: volume.claim, dataVolume: observed.findDataVolume(volume) }, { isStandIn: false });
   const decide = ({ volume }: DiskVolume): Verdict =>
     continuedBy !== undefined && !isRestored(volume) && (isContinued || isEmptyOrNew(view, volume))
       ? { reason: "Replaced", continuedBy, review }
