@@ -17,7 +17,6 @@ import {
 } from "../../src/cluster/core/sides/override-loser.ts";
 import { findAnyContext } from "../../src/cluster/core/sides/pinned-context.ts";
 import { findHeldSide, findRestoredBootBlocker } from "../../src/cluster/core/sides/restored-peer.ts";
-import { trimDataVolume } from "../../src/cluster/informers/cache-transforms.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, mergeJson, parseJsonObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planSummary, readSummary } from "../../src/operator/core/restore/replica-summary.ts";
@@ -384,6 +383,7 @@ test.each<[string, Json, Json | undefined, boolean]>([
   ["that CDI imports", IMPORTER, importedVolume, true],
   ["that CDI imports without a CSI driver", {}, importedVolume, true],
   ["whose DataVolume names a DataSource", {}, { spec: { sourceRef: { name: "backup" } } }, true],
+  ["whose DataVolume has no spec", {}, {}, true],
   ["that is imported without a DataVolume", IMPORTER, undefined, true],
   ["that is imported for a restored DataVolume", IMPORTER, populated(blankVolume), true],
   ["that is created empty for a restored DataVolume", {}, populated(importedVolume), false],
@@ -392,9 +392,9 @@ test.each<[string, Json, Json | undefined, boolean]>([
 ])("whether a late claim %s has a backup's data", (_, spec, volume, expected) => {
   const restored = restore({}, filledBy(spec));
   const findDataVolume: Observed["findDataVolume"] = (metadata) =>
-    volume === undefined || metadata.namespace !== "shop"
+    volume === undefined
       ? undefined
-      : trimDataVolume(change({ apiVersion: "cdi.kubevirt.io/v1beta1", kind: "DataVolume", metadata }, volume));
+      : change({ apiVersion: "cdi.kubevirt.io/v1beta1", kind: "DataVolume", metadata }, volume);
   const changed = { ...restored, observed: { ...restored.observed, findDataVolume } };
   const confirmed = confirm(accepting, unlisted);
   expect(hasUncheckedBackup(changed, confirmed, confirmed.sides[0])).toBe(expected);
