@@ -81,3 +81,33 @@ test.each([
   const annotations = { "cdi.kubevirt.io/storage.preallocation": value };
   expect(readObject(planReceiver({ volumeMode }, true, { annotations }), "spec")["preallocation"]).toBe(expected);
 });
+
+const GOLDEN = { http: { url: "https://images.example.com/golden.img" } };
+
+test.each([
+  ["is restored", "restored", { blank: {} }],
+  ["is newer than the restore", "added", GOLDEN],
+  ["does not exist yet", undefined, GOLDEN],
+])("the source of a template's volume during a restore, if the other replica's claim %s", (_, uid, expected) => {
+  const storage = { accessModes: ["ReadWriteOnce"], sizePolicy: "Capacity" };
+  const claim = { metadata: { uid }, status: { capacity: { storage: "2Gi" } } };
+  const observed = {
+    findDataVolume: () => undefined,
+    findClaim: ({ name }: { readonly name: string }) => (uid !== undefined && name.endsWith("b") ? claim : undefined),
+    hasDataVolumes: true,
+    protectedVm: { spec: { storage: { first: storage, second: storage } } },
+  };
+  const source = {
+    dataVolumeTemplates: [{ metadata: { name: "root" }, spec: { source: GOLDEN } }],
+    spec: { volumes: [{ name: "system", dataVolume: { name: "root" } }] },
+  };
+  const input = {
+    source,
+    identity: { namespace: "shop", name: "web", uid: "1", guest: "web-1" },
+    side: { slot: "first", suffix: "a", isOrigin: true, vmiName: { namespace: "shop", name: "a" } },
+    peer: { slot: "second", suffix: "b", isOrigin: false, vmiName: { namespace: "shop", name: "b" } },
+    restored: ["other", "restored"],
+  };
+  const { actions } = planVolumes(observed as unknown as Input[0], input as unknown as Input[1]);
+  expect(actions).toMatchObject([{ object: { spec: { source: expected } } }]);
+});
