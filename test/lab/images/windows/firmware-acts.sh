@@ -54,7 +54,13 @@ read_cd() {
     sum=$(sha1sum </cd/data) && echo "${sum%% *}" || echo "no CD"
 }
 
-play_cd() { read_cd >>/tmp/played; }
+play_cd() {
+  while [ -e /tmp/churning ]; do read_cd >>/tmp/played; done
+  rm /tmp/playing
+}
+
+# "rest" does not wait for the last read, which keeps the CD busy.
+wait_for_player() { while [ -e /tmp/playing ]; do sleep 1; done; }
 
 create_key() {
   template=0001000b00040472000000100010080000000000$(sized "$(printf %04x $RANDOM)")
@@ -84,8 +90,8 @@ case $act in
   keygen) open_tpm && : >/tmp/keys && until_rest create_key && echo done ;;
   keys) echo "$(grep -c good /tmp/keys) $(grep -c failed /tmp/keys)" ;;
   read-cd) read_cd ;;
-  play-cd) : >/tmp/played && until_rest play_cd && echo done ;;
-  played) echo $(wc -l </tmp/played) $(sort -u /tmp/played) ;;
+  play-cd) : >/tmp/played && touch /tmp/playing && until_rest play_cd && echo done ;;
+  played) wait_for_player && echo $(wc -l </tmp/played) $(sort -u /tmp/played) ;;
   unmount-cd) umount /cd && echo done || echo failed ;;
   secure-boot) cat /efi/SecureBoot-* 2>/dev/null | xxd -p | grep -c '01$' ;;
   tpm-clock) open_tpm && tpm 8001 00000181 && echo $((0x${response:0:16})) ;; # ReadClock, in milliseconds
