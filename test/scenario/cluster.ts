@@ -311,6 +311,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
   put(object: Stored): Stored {
     const before = this.get(object.kind, object.metadata);
     const hasSameSpec = JSON.stringify(before?.spec) === JSON.stringify(object.spec);
+    if (object.kind === "DataVolume" && before !== undefined && !hasSameSpec) {
+      throw new RefusedBySimulation("admission webhook denied the request: Cannot update DataVolume Spec");
+    }
     const stored: Stored = {
       ...object,
       metadata: {

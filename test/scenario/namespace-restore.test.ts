@@ -492,14 +492,16 @@ describe("the newer replica's claim, if it is restored only after the confirmati
   // Without a CSI driver, CDI gives a claim no data source.
   const withoutCsi = { metadata: { annotations: { [IMPORT_ENDPOINT_ANNOTATION]: url } }, spec: { dataSource: null } };
 
-  /** Has the DataVolume that lacks its claim import the backup. The test provides that claim. */
+  /** Replaces the DataVolume that lacks its claim with one that imports the backup. The test provides that claim. */
   function startImport({ cluster }: OperatorScenario): void {
     const late = present(
       cluster.listKind("DataVolume").find(({ metadata }) => cluster.get(CLAIM, metadata) === undefined),
       "a DataVolume without a claim",
     );
     const spec = { source: { blank: null, http: { url } } };
-    cluster.put(mergeJson(edit(late, { annotations: { [POPULATED_ANNOTATION]: null } }), { spec }) as ClusterObject);
+    const metadata = { uid: null, annotations: { [POPULATED_ANNOTATION]: null } };
+    cluster.erase("DataVolume", late.metadata);
+    cluster.put(mergeJson(late, { metadata, spec }) as ClusterObject);
     cluster.setStatus("DataVolume", late.metadata, { phase: "Pending" });
   }
 

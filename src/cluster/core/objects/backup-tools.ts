@@ -21,9 +21,12 @@ export type ClaimWithDataVolume = { readonly claim: Claim | undefined; readonly 
 
 const CSI_IMPORTER = "VolumeImportSource";
 
+export const isPopulated = ({ metadata }: DataVolume): boolean =>
+  metadata.annotations?.[POPULATED_ANNOTATION] !== undefined;
+
 /** Undefined unless CDI creates the claim. */
 const findClaimCreator = ({ dataVolume }: ClaimWithDataVolume): DataVolume | undefined =>
-  dataVolume?.metadata.annotations?.[POPULATED_ANNOTATION] === undefined ? dataVolume : undefined;
+  dataVolume === undefined || isPopulated(dataVolume) ? undefined : dataVolume;
 
 /** True if a claim is filled from a snapshot, from another claim or by an import, or will be once CDI has created it. */
 export function hasDataSource(volume: ClaimWithDataVolume): boolean {

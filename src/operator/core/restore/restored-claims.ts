@@ -4,7 +4,7 @@ import { type PairSide, type PairView, peerOf } from "../../../cluster/core/gues
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
-import { POPULATED_ANNOTATION, RESTORE_LABELS } from "../../../cluster/core/objects/backup-tools.ts";
+import { isPopulated, RESTORE_LABELS } from "../../../cluster/core/objects/backup-tools.ts";
 import { type Claim, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Outcome, PairFacts } from "../../../cluster/core/operation.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
@@ -106,9 +106,7 @@ export function planOmittedClaims({ context, view }: PairFacts<"context" | "view
   const omitted = listSideVolumes(source, side, identity.namespace).filter(({ volume, claim, isManaged }) => {
     const dataVolume = observed.findDataVolume(claim);
     const isExpected =
-      dataVolume === undefined
-        ? !isManaged && isRestoredOwner
-        : !isTerminating(dataVolume) && dataVolume.metadata.annotations?.[POPULATED_ANNOTATION] !== undefined;
+      dataVolume === undefined ? !isManaged && isRestoredOwner : !isTerminating(dataVolume) && isPopulated(dataVolume);
     return isExpected && written.includes(volume) && observed.findClaim(claim) === undefined;
   });
   const input = { source, identity, side, peer: primary };
