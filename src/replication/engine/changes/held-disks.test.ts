@@ -7,10 +7,9 @@ const unchanged: StandbyDiskRecord = { id: "system", changed: undefined, doubt: 
 
 test.each<[string, object[], Partial<StandbyDiskRecord>, boolean]>([
   ["are unchanged", [{}], {}, true],
-  ["have all their last writes", [{}], { missingWrites: [] }, true],
   ["also have the position of an earlier session", [{ session: "earlier" }, {}], {}, true],
   ["were modified", [{}], { doubt: "Modified" }, false],
-  ["lack one of their last writes", [{}], { missingWrites: [4096] }, false],
+  ["lack one of their last writes", [{}], { doubt: "BlockDevice", missingWrites: [4096] }, false],
   ["came back with the record of an earlier epoch", [{ epoch: 39 }], {}, false],
   ["came back with the record of an earlier session", [{ session: "earlier", epoch: 90 }], {}, false],
   ["have no position", [], {}, false],

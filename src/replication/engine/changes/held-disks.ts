@@ -4,8 +4,8 @@ import type { StandbyRecords } from "../disks/disk-permits.ts";
 
 /**
  * A resync from that checkpoint compares nothing, and the disks may have been rewritten in place. An older image may come with its
- * own record. A device has no modification time, so only its last writes show that it was reverted.
+ * own record.
  */
 export const areDisksAt = (held: StandbyPosition, { positions, disks }: StandbyRecords): boolean =>
   positions.some(({ session, epoch }) => session === held.session && epoch >= held.epoch) &&
-  disks.every(({ doubt, missingWrites = [] }) => doubt === null && missingWrites.length === 0);
+  disks.every(({ doubt }) => doubt === null);

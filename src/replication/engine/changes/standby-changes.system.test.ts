@@ -281,6 +281,20 @@ test("a block device reports which of its last writes it has lost", async () => 
   expect(next.changes.describe([next.disk]).disks[0]?.doubt).toBe("BlockDevice");
 });
 
+test("a block device that its QEMU has kept open is compared once it lacks one of its last writes", async () => {
+  const device = { isDevice: true, deviceIdentity: "boot/1/1" };
+  const { changes, disk } = await startEngine(device);
+  const progress = changes.beginSession("a", [disk]);
+  const data = Buffer.alloc(512, 1);
+  progress.beforeWrite({ tag: "diskWrite", disk: 0, offset: 512, data });
+  disk.write(512, data);
+  progress.onCommitted(5);
+  await changes.close(false);
+  expect(await query(device)).toEqual(KNOWN);
+  writeFileSync(imagePath(), Buffer.alloc(BYTES));
+  expect(await query(device)).toEqual(compared("BlockDevice"));
+});
+
 test("a former primary's block device counts as modified if it has lost one of its last writes", async () => {
   const device = { isDevice: true };
   const { record, volume } = await startEngine(device);

@@ -77,7 +77,7 @@ function hasTooManyRuns(changed: DirtyMap): boolean {
 function findChanges(known: KnownChanges | undefined, { id, failure }: StandbyDisk, bytes: number): StandbyDiskRecord {
   const verified = known?.changed.get(id);
   const changed = verified ?? known?.unverified?.get(id);
-  const doubt = verified === undefined ? (known?.doubts?.get(id) ?? "NoRecord") : null;
+  const doubt = known?.doubts?.get(id) ?? (verified === undefined ? "NoRecord" : null);
   if (failure !== undefined) {
     return { id, changed: undefined, doubt: "Distrusted" };
   }
@@ -113,15 +113,16 @@ export class StandbyChanges {
     );
     const { isExact } = record;
     const missingWrites = new Map(await Promise.all(missing));
-    // No write has followed an exact record, so nothing else can explain a missing one.
-    const modified = [...missingWrites].flatMap(([id, offsets]) =>
-      isExact && offsets.length > 0 ? [[id, "Modified"] as const] : [],
-    );
-    if (modified.length > 0) {
+    // No write has followed an exact record, so nothing else can explain a missing one. After any other record, only a comparison
+    // shows whether the device has later writes or was reverted.
+    const doubts = [...missingWrites]
+      .filter(([, offsets]) => offsets.length > 0)
+      .map(([id]) => [id, isExact ? "Modified" : (known?.doubts?.get(id) ?? "BlockDevice")] as const);
+    if (isExact && doubts.length > 0) {
       record.dropCleanStop();
     }
     if (known !== undefined && this.#known === known) {
-      this.#known = { ...known, missingWrites, doubts: new Map([...(known.doubts ?? []), ...modified]) };
+      this.#known = { ...known, missingWrites, doubts: new Map([...(known.doubts ?? []), ...doubts]) };
     }
   }
 
