@@ -84,13 +84,10 @@ test.each([
 
 const GOLDEN = { http: { url: "https://images.example.com/golden.img" } };
 
-test.each([
-  ["is restored", "restored", { blank: {} }],
-  ["is newer than the restore", "added", GOLDEN],
-  ["does not exist yet", undefined, GOLDEN],
-])("the source of a template's volume during a restore, if the other replica's claim %s", (_, uid, expected) => {
+/** Plans the missing first volume during a restore. `uid` is that of the other replica's claim. */
+function planFirstVolume(uid: string | undefined, template: object = {}) {
   const storage = { accessModes: ["ReadWriteOnce"], sizePolicy: "Capacity" };
-  const claim = { metadata: { uid }, status: { capacity: { storage: "2Gi" } } };
+  const claim = { metadata: { uid }, spec: { storageClassName: "peer" }, status: { capacity: { storage: "2Gi" } } };
   const observed = {
     findDataVolume: () => undefined,
     findClaim: ({ name }: { readonly name: string }) => (uid !== undefined && name.endsWith("b") ? claim : undefined),
@@ -98,7 +95,7 @@ test.each([
     protectedVm: { spec: { storage: { first: storage, second: storage } } },
   };
   const source = {
-    dataVolumeTemplates: [{ metadata: { name: "root" }, spec: { source: GOLDEN } }],
+    dataVolumeTemplates: [{ metadata: { name: "root" }, spec: { source: GOLDEN, ...template } }],
     spec: { volumes: [{ name: "system", dataVolume: { name: "root" } }] },
   };
   const input = {
@@ -108,6 +105,24 @@ test.each([
     peer: { slot: "second", suffix: "b", isOrigin: false, vmiName: { namespace: "shop", name: "b" } },
     restored: ["other", "restored"],
   };
-  const { actions } = planVolumes(observed as unknown as Input[0], input as unknown as Input[1]);
-  expect(actions).toMatchObject([{ object: { spec: { source: expected } } }]);
+  return planVolumes(observed as unknown as Input[0], input as unknown as Input[1]).actions;
+}
+
+test.each([
+  ["is restored", "restored", { blank: {} }],
+  ["is newer than the restore", "added", GOLDEN],
+  ["does not exist yet", undefined, GOLDEN],
+])("the source of a template's volume during a restore, if the other replica's claim %s", (_, uid, expected) => {
+  expect(planFirstVolume(uid)).toMatchObject([{ object: { spec: { source: expected } } }]);
+});
+
+test.each(["pvc", "storage"])("the copy of a restored disk has the class that its template names under %s", (field) => {
+  const actions = planFirstVolume("restored", { [field]: { storageClassName: "own" } });
+  expect(actions).toMatchObject([{ object: { spec: { pvc: { storageClassName: "own" } } } }]);
+});
+
+test("the copy of a restored disk has the default class if its template names none", () => {
+  const [action] = planFirstVolume("restored", { storage: {} });
+  expect(action).toHaveProperty("object.spec.pvc");
+  expect(action).not.toHaveProperty("object.spec.pvc.storageClassName");
 });
