@@ -540,7 +540,16 @@ describe("the newer replica's claim, if it is restored only after the confirmati
     expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
   });
 
-  test("is retained if the backup was taken before its first sync was recorded", async () => {
+  const dataMover = {
+    spec: { dataSource: null, selector: { matchLabels: { "velero.io/dynamic-pv-restore": "web" } } },
+  };
+
+  test.each([
+    ["a snapshot", BLOCK_VM, {}],
+    ["an import into a Block volume", BLOCK_VM, importer],
+    ["an import into an image", VMS.template, importer],
+    ["Velero's data mover", BLOCK_VM, dataMover],
+  ])("is retained if the backup was taken before its first sync was recorded: %s", async (_, create, claim) => {
     const scenario = await start();
     const forgetClaims = (backup: Backup): Backup => {
       const { metadata } = present(
@@ -551,9 +560,9 @@ describe("the newer replica's claim, if it is restored only after the confirmati
       const text = JSON.stringify(mergeJson(summary, { notes: { claims: { "node-b": null } } }));
       return changeObjects(backup, "ProtectedVM", { metadata: { annotations: { [SUMMARY_ANNOTATION]: text } } });
     };
-    const { backup, newest } = await restoreEarlyPart(scenario, BLOCK_VM, forgetClaims);
+    const { backup, newest } = await restoreEarlyPart(scenario, create, (all) => withoutRecords(forgetClaims(all)));
     await run(scenario, "wait 3; force web node-a certain; wait 3");
-    restore(scenario, backup);
+    restore(scenario, changeObjects(backup, CLAIM, claim));
     expect(isStored(scenario, newest)).toBe(true);
     await run(scenario, "wait 24");
     expect(isStored(scenario, newest)).toBe(true);

@@ -28,11 +28,20 @@ export const isPopulated = ({ metadata }: DataVolume): boolean =>
 const findClaimCreator = ({ dataVolume }: ClaimWithDataVolume): DataVolume | undefined =>
   dataVolume === undefined || isPopulated(dataVolume) ? undefined : dataVolume;
 
+/** An importer or a selector is no longer ambiguous on a claim that neither the operator nor CDI can have created with it. */
+function hasRestoredSource({ claim, dataVolume }: ClaimWithDataVolume): boolean {
+  const { dataSource, selector } = claim?.spec ?? {};
+  const isByVelero = claim?.metadata.labels?.[RESTORE_LABELS[0]] !== undefined;
+  const isPopulatedVolume = dataVolume !== undefined && isPopulated(dataVolume);
+  return (dataSource !== undefined && (isByVelero || isPopulatedVolume)) || (selector !== undefined && isByVelero);
+}
+
 /** True if a claim is filled from a snapshot, from another claim or by an import, or will be once CDI has created it. */
 export function hasDataSource(volume: ClaimWithDataVolume): boolean {
   const { metadata, spec } = volume.claim ?? {};
   const creator = findClaimCreator(volume);
   return (
+    hasRestoredSource(volume) ||
     (creator !== undefined && creator.spec?.source?.blank === undefined) ||
     (spec?.dataSource !== undefined && spec.dataSource.kind !== CSI_IMPORTER) ||
     metadata?.annotations?.[IMPORT_ENDPOINT_ANNOTATION] !== undefined
