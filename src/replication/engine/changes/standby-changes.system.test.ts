@@ -281,6 +281,11 @@ test("a block device reports which of its last writes it has lost", async () => 
   expect(next.changes.describe([next.disk]).disks[0]?.doubt).toBe("BlockDevice");
 });
 
+test("an engine has no doubt about a block device that it has written to itself", async () => {
+  const { changes, disk } = await receive({ isDevice: true });
+  expect(changes.describe([disk]).disks).toMatchObject([{ doubt: null }]);
+});
+
 test("a block device that its QEMU has kept open is compared once it lacks one of its last writes", async () => {
   const device = { isDevice: true, deviceIdentity: "boot/1/1" };
   const { changes, disk } = await startEngine(device);
