@@ -39,7 +39,8 @@ test.each<[string, object | undefined, object | undefined, number, boolean]>([
   ["a claim with a selector", { spec: selector }, undefined, 0, false],
   ["a claim without a spec", {}, undefined, 0, false],
   ["a missing claim", undefined, undefined, 0, false],
-])("whether the DataVolume of %s is awaited", (_, claim, dataVolume, ageMs, expected) => {
+])("whether the DataVolume of %s is awaited", (...row) => {
+  const [, claim, dataVolume, ageMs, expected] = row;
   const metadata = { creationTimestamp: "2027-01-01T00:00:00Z" };
   const volume = { claim: claim && { metadata, ...claim }, dataVolume } as ClaimWithDataVolume;
   expect(awaitsDataVolume(volume, Date.parse(metadata.creationTimestamp) + ageMs)).toBe(expected);
