@@ -7,6 +7,7 @@ const unchanged: StandbyDiskRecord = { id: "system", changed: undefined, doubt: 
 
 test.each<[string, object[], Partial<StandbyDiskRecord>, boolean]>([
   ["are unchanged", [{}], {}, true],
+  ["have all their last writes", [{}], { missingWrites: [] }, true],
   ["also have the position of an earlier session", [{ session: "earlier" }, {}], {}, true],
   ["were modified", [{}], { doubt: "Modified" }, false],
   ["lack one of their last writes", [{}], { doubt: "BlockDevice", missingWrites: [4096] }, false],
