@@ -158,6 +158,25 @@ async function protect(name: string, spec: Json): Promise<{ readonly stalled?: J
 }
 
 test(
+  "the lab's CDI refuses an edit of a DataVolume's spec, but not of its labels",
+  async () => {
+    const metadata = { namespace: "images", name: "edited" };
+    await create({ apiVersion: CDI, kind: "DataVolume", metadata, spec: { source: { blank: {} }, storage: {} } });
+    const patch = (body: Json): Promise<unknown> =>
+      plane.admin.send("PATCH", `/apis/${CDI}/namespaces/images/datavolumes/edited`, {
+        body,
+        type: "application/merge-patch+json",
+      });
+    expect(await patch({ metadata: { labels: { tier: "vm" } } })).toMatchObject({ status: 200 });
+    expect(await patch({ spec: { preallocation: true } })).toMatchObject({
+      status: 422,
+      body: { message: expect.stringContaining("Cannot update DataVolume Spec") },
+    });
+  },
+  TIMEOUT_MS,
+);
+
+test(
   "the lab's CDI authorizes the creator of a clone, and for KubeVirt the namespace's service account",
   async () => {
     const tenant = await writeKubeconfig("shop", "default");
