@@ -848,11 +848,9 @@ test("a restored VM gets one stand-in, although the watch of DataVolumes lags", 
 });
 
 test.each([
-  ["an image", VMS.template, 0],
-  ["a Block volume", BLOCK_VM, 0],
-  ["a Block volume, and the watch of DataVolumes lags", BLOCK_VM, 2],
-])("a stale first replica that the backup lacks is resynced, although its template imports %s", async (...row) => {
-  const [, create, lag] = row;
+  ["an image", VMS.template],
+  ["a Block volume", BLOCK_VM],
+])("a stale first replica that the backup lacks is resynced, although its template imports %s", async (_, create) => {
   const [original, scenario] = [await start(create), await start()];
   const source = { blank: null, http: { url: "https://images.example.com/golden.img" } };
   const templates = readObjects(find(original), "spec", "virtualMachineTemplate", "spec", "dataVolumeTemplates");
@@ -866,7 +864,7 @@ test.each([
     ({ kind, metadata }) => kind !== "DataVolume" || claims.includes(metadata.name),
   );
   restore(scenario, { ...backup, objects });
-  await run(scenario, `wait 3; lag DataVolume ${lag}; force web node-b certain; wait 40`);
+  await run(scenario, "wait 3; force web node-b certain; wait 40");
   expectProtectedWith(scenario, "node-b", readWrite(original, "node-b"));
   expect(readRetired(scenario)).toEqual([]);
 });

@@ -1,11 +1,5 @@
 import { expect, test } from "@jest/globals";
-import {
-  awaitsDataVolume,
-  type ClaimWithDataVolume,
-  hasDataSource,
-  mayHaveDataSource,
-  POPULATED_ANNOTATION,
-} from "./backup-tools.ts";
+import { type ClaimWithDataVolume, hasDataSource, mayHaveDataSource, POPULATED_ANNOTATION } from "./backup-tools.ts";
 
 const importer = { dataSource: { kind: "VolumeImportSource" } };
 const selector = { selector: {} };
@@ -29,19 +23,4 @@ test.each<[string, "has" | "may have" | "lacks", object | undefined, object | un
   const volume = { claim: claim && { metadata: {}, ...claim }, dataVolume } as ClaimWithDataVolume;
   const uncertain = mayHaveDataSource(volume) ? "may have" : "lacks";
   expect(hasDataSource(volume) ? "has" : uncertain).toBe(expected);
-});
-
-test.each<[string, object | undefined, object | undefined, number, boolean]>([
-  ["a new imported claim", { spec: importer }, undefined, 29_999, true],
-  ["an imported claim after half a minute", { spec: importer }, undefined, 30_000, false],
-  ["an imported claim that is dated in the future", { spec: importer }, undefined, -30_000, false],
-  ["the claim of a known DataVolume", { spec: importer }, blank, 0, false],
-  ["a claim with a selector", { spec: selector }, undefined, 0, false],
-  ["a claim without a spec", {}, undefined, 0, false],
-  ["a missing claim", undefined, undefined, 0, false],
-])("whether the DataVolume of %s is awaited", (...row) => {
-  const [, claim, dataVolume, ageMs, expected] = row;
-  const metadata = { creationTimestamp: "2027-01-01T00:00:00Z" };
-  const volume = { claim: claim && { metadata, ...claim }, dataVolume } as ClaimWithDataVolume;
-  expect(awaitsDataVolume(volume, Date.parse(metadata.creationTimestamp) + ageMs)).toBe(expected);
 });

@@ -56,15 +56,3 @@ export function mayHaveDataSource(volume: ClaimWithDataVolume): boolean {
   const { selector, dataSource } = volume.claim?.spec ?? {};
   return selector !== undefined || (dataSource !== undefined && findClaimCreator(volume) === undefined);
 }
-
-/** How long the operator's cache may have a claim without its DataVolume. */
-const WATCH_LAG_MS = 30_000;
-
-/** True for a new claim of CDI's importer, while its DataVolume may still appear and show that it is blank. */
-export function awaitsDataVolume({ claim, dataVolume }: ClaimWithDataVolume, nowMs: number): boolean {
-  if (dataVolume !== undefined || claim?.spec?.dataSource?.kind !== CSI_IMPORTER) {
-    return false;
-  }
-  const createdAtMs = Date.parse(String(claim.metadata.creationTimestamp));
-  return Math.abs(nowMs - createdAtMs) < WATCH_LAG_MS;
-}

@@ -16,7 +16,6 @@ import {
   viewFutureSide,
 } from "../../../cluster/core/guest/pair-view.ts";
 import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
-import { awaitsDataVolume } from "../../../cluster/core/objects/backup-tools.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
 import { type PlannedSwitchover, planRoles } from "../../../cluster/core/pair/pair-roles.ts";
@@ -60,9 +59,6 @@ function findLoserStep(context: GuestContext, view: PairView): LoserPlan | undef
     return planOriginReturn(context, view);
   }
   const { observed, identity } = context;
-  if (listWritableClaims(context, loser).some((volume) => awaitsDataVolume(volume, observed.nowMs))) {
-    return undefined;
-  }
   const { node } = loser;
   const vmi = { namespace: identity.namespace, name: sideName(identity.name, chooseSideSuffix(context, view, node)) };
   const moved = viewFutureSide(observed, view, { node, vmi, isOrigin: false });
