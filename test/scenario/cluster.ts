@@ -873,7 +873,17 @@ export class SimulatedCluster implements ProtectedVmCluster {
       const dataSource = { apiGroup: "cdi.kubevirt.io", kind: "VolumeImportSource", name: "importer" };
       const requested = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
       const spec = this.hasCsiDriver ? { ...requested, dataSource } : requested;
-      this.put({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { ...nameOf(volume) }, spec });
+      const { name, uid = "" } = volume.metadata;
+      const ownerReferences = [{ apiVersion: volume.apiVersion, kind: volume.kind, name, uid }];
+      // CDI does not take over a claim that another tool has created.
+      if (this.get("PersistentVolumeClaim", volume.metadata)?.spec?.["dataSource"] === undefined) {
+        this.put({
+          apiVersion: "v1",
+          kind: "PersistentVolumeClaim",
+          metadata: { ...nameOf(volume), ownerReferences },
+          spec,
+        });
+      }
     }
     if (readText(volume.status, "phase") !== "Succeeded") {
       const isFetched = readText(volume.spec, "source", "http", "url") !== undefined;

@@ -2,7 +2,11 @@
 import { describe, expect, test } from "@jest/globals";
 import { uuidOf } from "../../src/api/guest-names.ts";
 import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
-import { IMPORT_ENDPOINT_ANNOTATION, POPULATED_ANNOTATION } from "../../src/cluster/core/objects/backup-tools.ts";
+import {
+  IMPORT_ENDPOINT_ANNOTATION,
+  POPULATED_ANNOTATION,
+  RESTORE_LABELS,
+} from "../../src/cluster/core/objects/backup-tools.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { SUMMARY_ANNOTATION } from "../../src/cluster/core/objects/vm-identity.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -578,6 +582,33 @@ describe("the newer replica's claim, if it is restored only after the confirmati
     restore(scenario, backup);
     expect(isStored(scenario, newest)).toBe(true);
     await run(scenario, "wait 24");
+    expect(isStored(scenario, newest)).toBe(true);
+  });
+
+  test.each([
+    ["a Block volume, as the VM boots", BLOCK_VM, 4],
+    ["an image, as the VM boots", VMS.template, 4],
+    ["a Block volume, beside the operator's blank DataVolume", BLOCK_VM, 3],
+    ["an image, beside the operator's blank DataVolume", VMS.template, 3],
+  ])("is retained if another tool imports it without its DataVolume: %s", async (_, create, seconds) => {
+    const scenario = await start();
+    const { cluster } = scenario;
+    const { backup, newest } = await restoreEarlyPart(scenario, create, withoutRecords);
+    const late = backup.objects.filter(
+      ({ kind, metadata }) => kind === CLAIM && cluster.get(kind, metadata) === undefined,
+    );
+    const eraseDataVolume = (): void => cluster.erase("DataVolume", present(late[0], "a late claim").metadata);
+    if (seconds === 3) {
+      eraseDataVolume();
+    }
+    await run(scenario, `wait 3; force web node-a certain; wait ${seconds}`);
+    if (seconds === 4) {
+      eraseDataVolume();
+    }
+    const labels = Object.fromEntries(RESTORE_LABELS.map((label) => [label, null]));
+    restore(scenario, changeObjects({ ...backup, objects: late }, CLAIM, { ...importer, metadata: { labels } }));
+    expect(isStored(scenario, newest)).toBe(true);
+    await run(scenario, create === BLOCK_VM ? "wait 40" : "wait 24; force web node-a certain; wait 24");
     expect(isStored(scenario, newest)).toBe(true);
   });
 

@@ -372,7 +372,7 @@ test.each<[string, Json, Json | null, Json | null, "loser" | "released copy" | "
   expect(findRestoredCopy(restored, confirmed)?.node).toBe(expected === "released copy" ? "node-a" : undefined);
 });
 
-const blankVolume = { spec: { source: { blank: {} } } };
+const blankVolume = { metadata: { uid: "blank" }, spec: { source: { blank: {} } } };
 const importedVolume = { spec: { source: { http: { url: "https://backups.example.com/web.img" } } } };
 const populated = (volume: Json): Json =>
   mergeJson(volume, { metadata: { annotations: { [POPULATED_ANNOTATION]: "web-disk" } } });
@@ -390,7 +390,8 @@ test.each<[string, Json, Json | undefined, boolean]>([
   ["from a snapshot, beside a blank DataVolume", SNAPSHOT, blankVolume, true],
   ["without a source or a DataVolume", {}, undefined, false],
 ])("whether a late claim %s has a backup's data", (_, spec, volume, expected) => {
-  const restored = restore({}, filledBy(spec));
+  const ownerReferences = volume === blankVolume ? [{ kind: "DataVolume", uid: "blank" }] : [];
+  const restored = restore({}, mergeJson(filledBy(spec), { metadata: { ownerReferences } }));
   const findDataVolume: Observed["findDataVolume"] = (metadata) =>
     volume === undefined
       ? undefined

@@ -233,7 +233,7 @@ function trimContainer({ name, state }: ContainerStatus): AllFields<ContainerSta
 }
 
 const trimOwners = ({ metadata: { ownerReferences } }: RawObject): Pick<RawObject["metadata"], "ownerReferences"> =>
-  ownerReferences?.some(({ kind }) => kind === "ProtectedVM" || kind === "VirtualMachineInstance") === true
+  ownerReferences?.some(({ kind }) => ["ProtectedVM", "VirtualMachineInstance", "DataVolume"].includes(kind)) === true
     ? { ownerReferences }
     : {};
 

@@ -1,4 +1,5 @@
 /** The local volumes of a server that is being replaced: which they are, whose they are, and how they are removed. */
+import { findDataVolumeUid } from "../../cluster/core/objects/backup-tools.ts";
 import type { RetiredVolume } from "../../api/retired-volumes.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { hasSideSuffix, parseSideSuffix } from "../../api/guest-names.ts";
@@ -144,9 +145,6 @@ function findDiskUse(disk: VmDisk | undefined): "generated" | "userClaim" | unde
   }
   return disk?.isWritable === true ? "userClaim" : undefined;
 }
-
-const findDataVolumeUid = ({ metadata }: ClusterObject): string | undefined =>
-  metadata.ownerReferences?.find(({ kind }) => kind === "DataVolume")?.uid;
 
 /** Drops what Kubernetes and CDI have recorded about the old volume. */
 const pickUserEntries = (entries: Readonly<Record<string, string>> = {}): Record<string, string> =>

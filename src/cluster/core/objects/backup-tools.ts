@@ -1,5 +1,5 @@
 /** The marks of Velero, its KubeVirt plugin and CDI that matter to a restore. */
-import type { Claim, DataVolume } from "./cluster-objects.ts";
+import type { Claim, ClusterObject, DataVolume } from "./cluster-objects.ts";
 
 /** Velero labels every object that it restores with the names of the backup and of the restore. */
 export const RESTORE_LABELS = ["velero.io/backup-name", "velero.io/restore-name"] as const;
@@ -23,6 +23,10 @@ const CSI_IMPORTER = "VolumeImportSource";
 
 export const isPopulated = ({ metadata }: DataVolume): boolean =>
   metadata.annotations?.[POPULATED_ANNOTATION] !== undefined;
+
+/** CDI makes a DataVolume the owner of its claim. */
+export const findDataVolumeUid = ({ metadata }: ClusterObject): string | undefined =>
+  metadata.ownerReferences?.find(({ kind }) => kind === "DataVolume")?.uid;
 
 /** Undefined unless CDI creates the claim. */
 const findClaimCreator = ({ dataVolume }: ClaimWithDataVolume): DataVolume | undefined =>
@@ -50,9 +54,11 @@ export function hasDataSource(volume: ClaimWithDataVolume): boolean {
 
 /**
  * True for the marks that an empty claim can have too. Velero's data mover sets a selector, but so can a webhook. On CSI storage,
- * CDI names its importer even for a blank claim, which only the DataVolume tells apart.
+ * CDI names its importer even for a blank claim, which only the DataVolume that owns it tells apart.
  */
 export function mayHaveDataSource(volume: ClaimWithDataVolume): boolean {
   const { selector, dataSource } = volume.claim?.spec ?? {};
-  return selector !== undefined || (dataSource !== undefined && findClaimCreator(volume) === undefined);
+  const owner = volume.claim && findDataVolumeUid(volume.claim);
+  const isByCdi = owner !== undefined && owner === findClaimCreator(volume)?.metadata.uid;
+  return selector !== undefined || (dataSource !== undefined && !isByCdi);
 }
