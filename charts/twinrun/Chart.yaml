@@ -2,8 +2,8 @@ apiVersion: v2
 name: twinrun
 description: Keeps a KubeVirt virtual machine running when its server fails.
 type: application
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 # Pod tokens include the node name since 1.32. Admission policies and agent certificates depend on this.
 kubeVersion: ">=1.32.0-0"
 keywords: [kubevirt, fault tolerance, high availability, virtual machine, replication]
@@ -15,11 +15,11 @@ annotations:
   artifacthub.io/prerelease: "true"
   artifacthub.io/images: |
     - name: twinrun
-      image: docker.io/twinrun/twinrun:0.5.0
+      image: docker.io/twinrun/twinrun:0.6.0
     - name: twinrun-hook
-      image: docker.io/twinrun/twinrun-hook:0.5.0
+      image: docker.io/twinrun/twinrun-hook:0.6.0
     - name: twinrun-vault
-      image: docker.io/twinrun/twinrun-vault:0.5.0
+      image: docker.io/twinrun/twinrun-vault:0.6.0
     - name: etcd
       image: registry.k8s.io/etcd:3.6.5-0
   artifacthub.io/crds: |

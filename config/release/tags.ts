@@ -16,6 +16,7 @@ const UNTAGGED: readonly ReleasedVersion[] = [
   { name: "0.2.0", version: "0.2.0", ref: "e31a8035" },
   { name: "0.3.0", version: "0.3.0", ref: "c0a902cc" },
   { name: "0.4.0", version: "0.4.0", ref: "13b69404" },
+  { name: "0.5.0", version: "0.5.0", ref: "e826a7c9" },
 ];
 
 const git = (cwd: string, ...args: string[]): string[] =>

@@ -36,7 +36,7 @@ spec:
   terminationGracePeriodSeconds: 0
   containers:
     - name: client
-      image: docker.io/twinrun/twinrun:0.5.0 # for its Node.js
+      image: docker.io/twinrun/twinrun:0.6.0 # for its Node.js
       command: [node, --eval, "setInterval(() => {}, 1000)"]
       securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
 ---

@@ -92,10 +92,10 @@ describe("the record of releases", () => {
 
   test("once the version is raised, the release is one to upgrade from", () => {
     recordRelease(commit, root);
-    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "0.4.0"]);
+    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"]);
     write("package.json", '{ "version": "1.1.0" }');
     expect(commitAll(root)).toBe(validateCheckout(root));
-    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "1.0.0"]);
+    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "1.0.0"]);
     expect(listEarlierReleases(root).at(-1)?.ref).toBe("v1.0.0");
   });
 });

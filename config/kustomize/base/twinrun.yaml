@@ -12,8 +12,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 value: 0
 preemptionPolicy: Never
 ---
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   podSelector:
     matchLabels:
@@ -56,8 +56,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   podSelector:
     matchLabels:
@@ -80,8 +80,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   podSelector:
     matchLabels:
@@ -126,8 +126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   hard: { pods: 1G }
   scopeSelector:
@@ -146,8 +146,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   maxUnavailable: 1
   selector:
@@ -167,8 +167,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   maxUnavailable: 1
   selector:
@@ -188,8 +188,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   maxUnavailable: 1
   # An unready member must not block its own replacement.
@@ -211,8 +211,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: v1
@@ -226,8 +226,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -241,8 +241,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -256,8 +256,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 ---
 # Source: twinrun/templates/defaults-record.yaml
 # Which stricter defaults this installation has. The next upgrade, the CLI and the console read it.
@@ -271,8 +271,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 data:
   settled: |-
     admissionPolicies.denyHarvesterBackups
@@ -413,8 +413,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     grafana_dashboard: "1"
   annotations:
     kustomize.toolkit.fluxcd.io/substitute: disabled
@@ -1042,8 +1042,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -1374,8 +1374,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -3611,8 +3611,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -6968,8 +6968,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -7293,8 +7293,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -7408,8 +7408,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   # The agent requests its certificate; the operator approves and signs it.
   - apiGroups: [certificates.k8s.io]
@@ -7426,8 +7426,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7449,8 +7449,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -7485,8 +7485,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7521,8 +7521,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -7556,8 +7556,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7673,8 +7673,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   # The labels and the readiness gate of replicas' pods.
   - apiGroups: [""]
@@ -7696,8 +7696,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7714,8 +7714,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7734,8 +7734,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7754,8 +7754,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7774,8 +7774,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7796,8 +7796,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7829,8 +7829,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7855,8 +7855,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7912,8 +7912,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7933,8 +7933,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7954,8 +7954,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7976,8 +7976,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   selector:
     app.kubernetes.io/name: twinrun
@@ -7997,8 +7997,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   # Agents read the EndpointSlices and contact the pods directly.
   clusterIP: None
@@ -8020,8 +8020,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
@@ -8052,8 +8052,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
@@ -8084,8 +8084,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
@@ -8116,8 +8116,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   selector:
     matchLabels:
@@ -8136,8 +8136,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: twinrun-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: twinrun-0.6.0
     spec:
       serviceAccountName: twinrun-agent
       priorityClassName: "system-node-critical"
@@ -8150,7 +8150,7 @@ spec:
       initContainers:
         # Probes the node's capabilities. Doctor and placement read the result from the termination message.
         - name: node-probe
-          image: "docker.io/twinrun/twinrun:0.5.0"
+          image: "docker.io/twinrun/twinrun:0.6.0"
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -8173,7 +8173,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: "docker.io/twinrun/twinrun:0.5.0"
+          image: "docker.io/twinrun/twinrun:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/agent.ts
@@ -8273,8 +8273,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   replicas: 2
   selector:
@@ -8289,8 +8289,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: twinrun-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: twinrun-0.6.0
       annotations:
         twinrun.dev/settled-defaults: |-
           admissionPolicies.denyHarvesterBackups
@@ -8329,7 +8329,7 @@ spec:
       # Without Helm there is no upgrade guard. This one leaves an older installation's operator running, and stops the rollout.
       initContainers:
         - name: check-defaults
-          image: "docker.io/twinrun/twinrun:0.5.0"
+          image: "docker.io/twinrun/twinrun:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/preflight.ts
@@ -8371,7 +8371,7 @@ spec:
             capabilities: { drop: [ALL] }
       containers:
         - name: operator
-          image: "docker.io/twinrun/twinrun:0.5.0"
+          image: "docker.io/twinrun/twinrun:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             # The operator's heap is mostly long-lived, so a small young generation is enough.
@@ -8380,7 +8380,7 @@ spec:
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
             - --guests-namespace=
-            - --hook-image=docker.io/twinrun/twinrun-hook:0.5.0
+            - --hook-image=docker.io/twinrun/twinrun-hook:0.6.0
             - --hook-mode=Sidecar
             - --ports=7100-8099
             - --quorum-service=twinrun-quorum
@@ -8423,7 +8423,7 @@ spec:
               value: >-
                 {
                   "agentPort": 9443,
-                  "image": "docker.io/twinrun/twinrun:0.5.0",
+                  "image": "docker.io/twinrun/twinrun:0.6.0",
                   "pullPolicy": "IfNotPresent",
                   "pullSecrets": [],
                   "resources": {
@@ -8518,8 +8518,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   replicas: 3
   selector:
@@ -8538,8 +8538,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: twinrun-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: twinrun-0.6.0
     spec:
       serviceAccountName: twinrun-quorum
       automountServiceAccountToken: false
@@ -8553,7 +8553,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: quorum
-          image: "docker.io/twinrun/twinrun:0.5.0"
+          image: "docker.io/twinrun/twinrun:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/quorum.ts
@@ -8634,8 +8634,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     twinrun.dev/etcd-member: "0"
 spec:
   replicas: 1
@@ -8655,8 +8655,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: twinrun-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: twinrun-0.6.0
         twinrun.dev/etcd-member: "0"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8773,8 +8773,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     twinrun.dev/etcd-member: "1"
 spec:
   replicas: 1
@@ -8794,8 +8794,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: twinrun-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: twinrun-0.6.0
         twinrun.dev/etcd-member: "1"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8912,8 +8912,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     twinrun.dev/etcd-member: "2"
 spec:
   replicas: 1
@@ -8933,8 +8933,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: twinrun-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: twinrun-0.6.0
         twinrun.dev/etcd-member: "2"
     spec:
       serviceAccountName: twinrun-etcd
@@ -9051,8 +9051,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   group: subresources.twinrun.dev
   version: v1alpha1
@@ -9076,8 +9076,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     twinrun.dev/agent-memory: 256Mi
 template:
@@ -9105,7 +9105,7 @@ template:
       seccompProfile: { type: RuntimeDefault }
     containers:
       - name: placeholder
-        image: "docker.io/twinrun/twinrun:0.5.0"
+        image: "docker.io/twinrun/twinrun:0.6.0"
         imagePullPolicy: IfNotPresent
         command: [sleep, infinity]
         # For four engines.
@@ -9128,8 +9128,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9158,14 +9158,14 @@ spec:
     - expression: >-
         request.operation == 'DELETE' || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
         && variables.container.?command.orValue([]) == ['sleep', 'infinity']
-        && variables.container.image == 'docker.io/twinrun/twinrun:0.5.0'
+        && variables.container.image == 'docker.io/twinrun/twinrun:0.6.0'
         && !has(variables.container.lifecycle) && !has(variables.container.livenessProbe)
         && !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) && !has(variables.container.ports)
         && !variables.pod.spec.?automountServiceAccountToken.orValue(true) && !has(variables.pod.spec.volumes)
         && !variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
         && !variables.container.?securityContext.?privileged.orValue(false))
       message: >-
-        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.5.0, without a token, volumes or host access;
+        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.6.0, without a token, volumes or host access;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
 ---
@@ -9181,8 +9181,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9231,8 +9231,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -9275,8 +9275,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9518,8 +9518,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9614,8 +9614,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9646,8 +9646,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -9704,8 +9704,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9747,8 +9747,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9782,8 +9782,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9864,8 +9864,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9892,8 +9892,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   # A convenience only.
   failurePolicy: Ignore
@@ -9930,8 +9930,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9998,8 +9998,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -10078,8 +10078,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10107,9 +10107,9 @@ spec:
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
       message: Twinrun's operator may create and delete only prober pods
       reason: Forbidden
-    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.5.0'
+    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.6.0'
       message: >-
-        a prober must run the image docker.io/twinrun/twinrun:0.5.0;
+        a prober must run the image docker.io/twinrun/twinrun:0.6.0;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
     - expression: >-
@@ -10152,8 +10152,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10182,8 +10182,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10213,8 +10213,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10255,8 +10255,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10288,8 +10288,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10325,8 +10325,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10370,8 +10370,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -10454,8 +10454,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance }
@@ -10483,8 +10483,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-reservation-pods
   validationActions: [Deny]
@@ -10499,8 +10499,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-agent-reports
   validationActions: [Deny]
@@ -10515,8 +10515,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -10539,8 +10539,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-devices
   validationActions: [Deny]
@@ -10555,8 +10555,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-marks
   validationActions: [Deny]
@@ -10571,8 +10571,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-migrations
   paramRef:
@@ -10591,8 +10591,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-snapshots
   # Looked up in the request's namespace.
@@ -10611,8 +10611,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-starts
   paramRef:
@@ -10631,8 +10631,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-stops
   validationActions: [Deny]
@@ -10647,8 +10647,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]
@@ -10663,8 +10663,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-machine-deletion
   validationActions: [Warn]
@@ -10679,8 +10679,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-one-protection
   # Looked up in the request's namespace.
@@ -10699,8 +10699,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-owner-overrides
   validationActions: [Deny]
@@ -10715,8 +10715,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-primary-deletion
   paramRef:
@@ -10735,8 +10735,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-prober-pods
   validationActions: [Deny]
@@ -10751,8 +10751,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-prober-secrets
   validationActions: [Deny]
@@ -10767,8 +10767,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-recovery-consent
   validationActions: [Deny]
@@ -10783,8 +10783,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-recovery-starts
   validationActions: [Deny]
@@ -10799,8 +10799,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-replica-pods
   validationActions: [Deny]
@@ -10815,8 +10815,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-vm-services
   validationActions: [Deny]
@@ -10831,8 +10831,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-snapshot-requests
   validationActions: [Deny]
@@ -10847,8 +10847,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-stale-claims
   # Looked up in the request's namespace.
@@ -10867,8 +10867,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-unprotected-migrations
   # Without a namespace, these are the instances in the migration's namespace.

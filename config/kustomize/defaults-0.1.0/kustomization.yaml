@@ -651,7 +651,7 @@ patches:
           - --move-replicas=false
           - --share-new-replicas
           - --allow-network-loss
-          - --hook-image=docker.io/twinrun/twinrun-hook:0.5.0
+          - --hook-image=docker.io/twinrun/twinrun-hook:0.6.0
           - --hook-mode=Sidecar
           - --ports=7100-8099
           - --quorum-service=twinrun-quorum
@@ -703,7 +703,7 @@ patches:
             value: |-
               {
                 "agentPort": 9443,
-                "image": "docker.io/twinrun/twinrun:0.5.0",
+                "image": "docker.io/twinrun/twinrun:0.6.0",
                 "pullPolicy": "IfNotPresent",
                 "pullSecrets": [],
                 "resources": {

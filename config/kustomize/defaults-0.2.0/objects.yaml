@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
     pod-security.kubernetes.io/enforce: privileged
     mutatevirtualmachines.kubemacpool.io: ignore
   annotations:
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 rules:
   - apiGroups:
       - ""
@@ -58,8 +58,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role

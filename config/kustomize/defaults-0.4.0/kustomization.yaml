@@ -221,7 +221,7 @@ patches:
         value: |-
           {
             "agentPort": 7002,
-            "image": "docker.io/twinrun/twinrun:0.5.0",
+            "image": "docker.io/twinrun/twinrun:0.6.0",
             "pullPolicy": "IfNotPresent",
             "pullSecrets": [],
             "resources": {

@@ -8,8 +8,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -93,8 +93,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -179,8 +179,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -249,8 +249,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -272,8 +272,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -295,8 +295,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false

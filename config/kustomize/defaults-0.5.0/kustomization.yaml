@@ -454,7 +454,7 @@ patches:
           - name: TWINRUN_OMIT_OWNER_REFERENCE
             value: "true"
           - name: TWINRUN_CD_IMAGE
-            value: docker.io/twinrun/twinrun:0.5.0
+            value: docker.io/twinrun/twinrun:0.6.0
           - name: TWINRUN_MOVE_EITHER_REPLICA
             value: "true"
           - name: TWINRUN_UNIQUE_HOSTNAMES
@@ -465,7 +465,7 @@ patches:
             value: |-
               {
                 "agentPort": 7002,
-                "image": "docker.io/twinrun/twinrun:0.5.0",
+                "image": "docker.io/twinrun/twinrun:0.6.0",
                 "pullPolicy": "IfNotPresent",
                 "pullSecrets": [],
                 "resources": {

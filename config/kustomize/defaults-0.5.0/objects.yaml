@@ -8,8 +8,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -32,7 +32,7 @@ spec:
       expression: object.spec.containers[0]
   validations:
     - expression: object.spec.containers.size() == 1 && !has(object.spec.initContainers) &&
-        variables.container.image == 'docker.io/twinrun/twinrun:0.5.0' &&
+        variables.container.image == 'docker.io/twinrun/twinrun:0.6.0' &&
         variables.container.?command.orValue([]) in [['sh', '-c', 'exec sleep infinity </volume/disk.img'],
         ['sh', '-c', 'exec sleep infinity </dev/volume']] && variables.container.?env.orValue([]).all(each,
         !each.name.matches('^(ENV|BASH_.*|PATH|LD_.*)$')) && !has(variables.container.envFrom) &&
@@ -40,7 +40,7 @@ spec:
         !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) &&
         !has(variables.container.ports) && !has(variables.container.workingDir) &&
         variables.container.terminationMessagePath == '/dev/termination-log'
-      message: a CD pod may only sleep, in the image docker.io/twinrun/twinrun:0.5.0; if a webhook rewrites images,
+      message: a CD pod may only sleep, in the image docker.io/twinrun/twinrun:0.6.0; if a webhook rewrites images,
         set the chart value image to the rewritten name
       reason: Forbidden
     - expression: "!object.spec.?automountServiceAccountToken.orValue(true) &&
@@ -66,8 +66,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -151,8 +151,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -237,8 +237,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -307,8 +307,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-cd-pods
   validationActions:
@@ -323,8 +323,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -346,8 +346,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -369,8 +369,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: twinrun-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
