@@ -90,12 +90,14 @@ function readMember(
 function readPod(pod: Pod, revision: string | undefined, ca: ValidityPeriod | undefined): EtcdPod {
   const [container] = readObjects(pod, "status", "containerStatuses");
   const startedAtMs = Date.parse(readText(container, "state", "running", "startedAt") ?? "");
+  const waitsFor = readText(container, "state", "waiting", "reason") ?? "ContainerCreating";
   const ready = findCondition(pod, "Ready");
   return {
     name: pod.metadata.name,
     isOutdated:
       pod.metadata.labels?.[revisionLabel] !== revision ||
       (ca !== undefined && mayHaveEarlierCa(startedAtMs, ca, Date.now())),
+    isFailing: waitsFor !== "ContainerCreating" || readText(container, "state", "terminated", "reason") !== undefined,
     readySinceMs: ready?.status === "True" ? Date.parse(ready.lastTransitionTime ?? "") : undefined,
   };
 }

@@ -9,8 +9,9 @@ import {
 } from "./etcd-rollout.ts";
 
 const nowMs = 100_000;
-const fine: EtcdPod = { name: "", isOutdated: false, readySinceMs: 0 };
+const fine: EtcdPod = { name: "", isOutdated: false, isFailing: false, readySinceMs: 0 };
 const old: EtcdPod = { ...fine, isOutdated: true };
+const crashing: EtcdPod = { ...old, isFailing: true, readySinceMs: undefined };
 const member = (index: number, pod: EtcdPod | undefined, isPending = false): EtcdMember => {
   const name = `twinrun-etcd-${index}`;
   return { name, isPending, pod: pod === undefined ? undefined : { ...pod, name: `${name}-0` } };
@@ -41,7 +42,23 @@ describe("members of etcd are replaced", () => {
 
   test("first the one that is not ready anyway", () => {
     expect(choose(old, { ...old, readySinceMs: undefined }, fine)).toBe("twinrun-etcd-1-0");
-    expect(choose({ ...old, readySinceMs: undefined }, { ...old, readySinceMs: undefined }, fine)).toBeUndefined();
+    expect(choose(old, old, crashing)).toBe("twinrun-etcd-2-0");
+  });
+
+  test("when they are outdated and not ready, although others are down too", () => {
+    const starting = { ...fine, readySinceMs: undefined };
+    expect(choose(crashing, crashing, crashing)).toBe("twinrun-etcd-0-0");
+    expect(choose(undefined, crashing, crashing)).toBe("twinrun-etcd-1-0");
+    expect(choose(starting, { ...fine, readySinceMs: nowMs }, crashing)).toBe("twinrun-etcd-2-0");
+    expect(choose(starting, crashing, old)).toBe("twinrun-etcd-1-0");
+  });
+
+  test("not by a template that only fails, because a member that is merely restarting would never return", () => {
+    const failingUpdate = { ...crashing, isOutdated: false };
+    const restarting = { ...old, readySinceMs: undefined };
+    expect(choose(failingUpdate, restarting, restarting)).toBeUndefined();
+    expect(choose(failingUpdate, restarting, old)).toBeUndefined();
+    expect(choose(failingUpdate, crashing, fine)).toBe("twinrun-etcd-1-0");
   });
 
   test("and count as changing until the last one has settled; one that does not get ready is no change", () => {

@@ -17,6 +17,8 @@ export type EtcdPod = {
   readonly name: string;
   /** The pod's revision differs from its StatefulSet's update revision, or it may have an earlier CA. */
   readonly isOutdated: boolean;
+  /** Its container has exited, or cannot be created or pulled. */
+  readonly isFailing: boolean;
   /** When the pod became ready; undefined while it is not ready. */
   readonly readySinceMs: number | undefined;
 };
@@ -42,20 +44,27 @@ export function mayHaveEarlierCa(
   return ageMs > CA_SETTLE_MS && startedAtMs < notBeforeMs + doubtMs;
 }
 
-/** The pod to evict; undefined when all are up to date, or have to settle first. */
+/**
+ * The pod to evict; undefined when all are up to date, or have to settle first.
+ *
+ * An outdated member that is not ready casts no vote, and its volume stays. It goes first, also if others are down, because the
+ * update may be what repairs them all. But it may only be restarting, so it stays if the update has so far done nothing but fail.
+ */
 export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: number): string | undefined {
-  if (members.some(({ isPending, pod }) => isPending || pod === undefined)) {
+  if (members.some(({ isPending }) => isPending)) {
     return undefined;
   }
   const pods = members.flatMap(({ pod }) => (pod === undefined ? [] : [pod]));
-  const [unsettled, ...others] = pods.filter(({ readySinceMs }) => !isSettled(readySinceMs, nowMs));
-  if (unsettled === undefined) {
-    return pods.find(({ isOutdated }) => isOutdated)?.name;
+  const outdated = pods.filter(({ isOutdated }) => isOutdated);
+  if (members.every(({ pod }) => isSettled(pod?.readySinceMs, nowMs))) {
+    return outdated[0]?.name;
   }
-  // A member that cannot become ready may be fixed by the new version, so it is replaced although it is not ready.
-  const isBroken = others.length === 0 && unsettled.readySinceMs === undefined;
-  return isBroken && unsettled.isOutdated ? unsettled.name : undefined;
+  const updated = pods.filter(({ isOutdated }) => !isOutdated);
+  const isUpdateFailing = updated.some(({ isFailing }) => isFailing) && !updated.some(isReady);
+  return isUpdateFailing ? undefined : outdated.find((pod) => !isReady(pod))?.name;
 }
+
+const isReady = ({ readySinceMs }: EtcdPod): boolean => readySinceMs !== undefined;
 
 /**
  * Checks whether a member was just replaced or is about to be: each replacement briefly blocks quorum requests. A
