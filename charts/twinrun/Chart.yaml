@@ -21,7 +21,7 @@ annotations:
     - name: twinrun-vault
       image: docker.io/twinrun/twinrun-vault:0.6.0
     - name: etcd
-      image: registry.k8s.io/etcd:3.6.5-0
+      image: registry.k8s.io/etcd:3.6.18-0
   artifacthub.io/crds: |
     - kind: ProtectedVM
       version: v1alpha1

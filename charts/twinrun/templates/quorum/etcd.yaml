@@ -104,8 +104,8 @@ spec:
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
-            - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
+            # Members connect from pod IPs, which the certificate cannot list. Only this name works from etcd 3.4 to 3.6.
+            # etcd 3.6 exits if it also gets the name without EXPERIMENTAL_, which 3.7 needs.
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             {{- with $etcd.extraEnv }}
             {{- toYaml . | nindent 12 }}
