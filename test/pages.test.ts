@@ -354,12 +354,6 @@ describe("references to the manual", () => {
   });
 });
 
-test("the compatibility page names the Kubernetes versions that the tests use", () => {
-  const versions = read("test/lab/kubernetes/conda-forge.env").text.match(/(?<=^(current|oldest)=).*/gm) ?? [];
-  expect(versions).toHaveLength(2);
-  expectNone(versions.filter((version) => !read("docs/reference/compatibility.md").text.includes(version)));
-});
-
 test("texts for users name a thing again instead of pointing at it", () => {
   const isForUsers = ({ path }: { readonly path: string }): boolean =>
     /[.]md$|^crds\/|^charts\/twinrun\/values[.]yaml$|^test\/golden\/cli\/help/.test(path);

@@ -5,7 +5,7 @@
 #
 # The steps follow the manuals of k3s and KubeVirt. The project's tests have a stand-in for k3s: see docs/reference/compatibility.md.
 set -euo pipefail
-k3s_version=v1.34.3+k3s1
+k3s_version=v1.37.4+k3s1
 multus_version=v4.2.312
 kubevirt=https://github.com/kubevirt/kubevirt/releases/download/v1.9.0
 cdi=https://github.com/kubevirt/containerized-data-importer/releases/download/v1.66.0

@@ -8,7 +8,8 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { findHelm, packageChart } from "./chart.ts";
 import { run, runBuild, writeChecksums } from "./commands.ts";
-import { buildImages, pullImage, readEtcdImage, writeImageArchive } from "./images.ts";
+import { buildImages, pullImage, writeImageArchive } from "./images.ts";
+import { readEtcdImage } from "./pins.ts";
 import { checkout, readVersion } from "./version.ts";
 
 /** Not a public name: a node that lacks the images must not pull a stranger's. */
@@ -41,8 +42,6 @@ function writeBundle(scratch: string): void {
   copyFileSync(join(packages, `npm/twinrun-${version}.tgz`), join(bundle, `twinrun-${version}.tgz`));
   copyFileSync(chart, join(bundle, `twinrun-chart-${version}.tgz`));
   copyFileSync(findHelm(), join(bundle, "helm"));
-  // The Helm on the PATH may be a wrapper that works only in its own place.
-  run(join(bundle, "helm"), ["version"]);
   cpSync(join(checkout, "config/bundle"), bundle, { recursive: true });
   writeChecksums(bundle, ["web.yaml"]);
 

@@ -2,14 +2,13 @@
 import { spawnSync } from "node:child_process";
 import { cpSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { present } from "../../src/lib/assert.ts";
-import { requirePrograms } from "../../test/lab/kubernetes/programs.ts";
+import { requireProgram } from "../../test/lab/kubernetes/programs.ts";
 import { ReleaseFailure, run } from "./commands.ts";
 import type { PushedImage } from "./images.ts";
 import { isLoopback } from "./registry.ts";
 import { checkout, readVersion } from "./version.ts";
 
-export const findHelm = (): string => present(requirePrograms(["helm"]).get("helm"), "helm");
+export const findHelm = (): string => requireProgram("helm");
 const tlsFlags = (registry: string): string[] => (isLoopback(registry) ? ["--plain-http"] : []);
 
 /** The arguments by which Helm finds a published chart. */

@@ -1,9 +1,7 @@
 /** Builds, inspects, pushes and archives the images of config/image/Containerfile with buildah. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { parse } from "yaml";
 import { present } from "../../src/lib/assert.ts";
-import { readText } from "../../src/lib/json-merge.ts";
 import { run } from "./commands.ts";
 import type { Lock } from "./npm-lock.ts";
 import { isLoopback } from "./registry.ts";
@@ -75,12 +73,6 @@ function copyImage(name: string, destination: string, scratch: string): string {
 export function pushImage(image: Image, scratch: string): PushedImage {
   const name = `${image.repository}:${image.tag}`;
   return { ...image, digest: copyImage(name, `docker://${name}`, scratch) };
-}
-
-/** The only image of the chart that is not built here. */
-export function readEtcdImage(): string {
-  const values: unknown = parse(readFileSync(join(checkout, "charts/twinrun/values.yaml"), "utf8"));
-  return ["repository", "tag"].map((key) => readText(values, "quorum", "etcd", "image", key)).join(":");
 }
 
 export function pullImage(name: string): void {

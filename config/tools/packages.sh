@@ -47,8 +47,8 @@ make_npm_package() {
 
 make_chart_archive() {
   local programs
-  programs=$(bash test/lab/kubernetes/build.sh helm)
-  PATH=$PATH:$programs helm package charts/twinrun --destination "$target/helm" >/dev/null
+  programs=$(node_modules/.bin/node test/lab/kubernetes/install-programs.ts helm)
+  "$programs/helm" package charts/twinrun --destination "$target/helm" >/dev/null
 }
 
 # Installs the npm package without the files that only editors use. Optional packages are omitted: Node is added per platform, and

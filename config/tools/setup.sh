@@ -12,11 +12,13 @@
 #   qemu10         a newer QEMU in addition to the host's, for the tests that run against both
 #   qemu11         Debian's newest QEMU, from backports, for the contract tests
 #   ovn            OVN and Open vSwitch of Debian 13, unpacked and not installed
-#   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
-#   kubernetes     the same, and the programs of a node
-#   oldest_api     the control plane of the oldest supported Kubernetes
-#   helm           only Helm
-#   helm4          Helm 4 in addition, for the shard gitops; requires micromamba
+#   etcd           etcd and etcdctl in the chart's version (test/lab/kubernetes/program-sources.ts, as the next six)
+#   helm           the bundle's Helm
+#   helm4          Helm 4 in addition, for the shard gitops
+#   kubernetes     Kubernetes and kubectl; TWINRUN_KUBERNETES=oldest or k3s selects another release
+#   oldest_api     the oldest supported Kubernetes
+#   k3s_kubernetes the Kubernetes of the k3s that new servers get
+#   node_programs  containerd, runc, the CNI plugins, kube-router and CoreDNS
 #   actionlint     the linter for GitHub workflows; requires micromamba
 #   stryker        the mutation tester, from config/tools/stryker/package-lock.json
 #   kvm            the disk of an emulated host that provides KVM, built from qemu10
@@ -40,15 +42,17 @@ modules_stamp=node_modules/.twinrun-lock-hash
 list_members() {
   case $1 in
     for-lint) echo modules shellcheck actionlint clang-format-19 gcc libc6-dev ;;
-    for-system) echo host-tools etcd-server lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm systemd ;;
+    for-system) echo host-tools etcd lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm systemd ;;
     for-hosts) echo host-tools busybox_guest ;;
-    for-api) echo modules git openssl iproute2 etcd-server etcd-client control_plane ;;
+    for-api) echo modules git openssl iproute2 etcd kubernetes helm ;;
     for-oldest-api) echo for-api oldest_api ;;
     for-helm4) echo for-api helm4 ;;
-    for-lab) echo for-hosts for-api iptables npm curl syslinux mtools pages kubernetes launcher ;;
+    for-lab) echo for-hosts for-api iptables ipset npm curl syslinux mtools pages node_programs launcher ;;
+    # The image scripts of earlier releases copy Debian's etcd.
+    for-upgrades) echo for-lab etcd-server etcd-client ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
-    for-debian-hosts) echo for-lab iputils-ping debian_host ;;
+    for-debian-hosts) echo for-lab iputils-ping debian_host k3s_kubernetes ;;
     for-qemu10) echo qemu10 ;;
     for-qemu11) echo qemu11 ;;
     for-ovn) echo for-hosts for-api ovn ;;
@@ -61,7 +65,7 @@ list_members() {
     for-release) echo modules shim git npm buildah crun helm ;;
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
-    for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace redis-server iputils-ping ;;
+    for-bench) echo for-upgrades for-demo for-windows for-qemu10 for-browser for-prometheus strace redis-server iputils-ping ;;
     for-kubevirt-upgrade) echo older_launcher ;;
     for-all) echo for-{kubevirt-upgrade,ovn,bench,lint,system,contract,s3,minio,oldest-api,debian-hosts} helm4 ;;
     host-tools) echo modules shim git iproute2 nftables procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
@@ -79,7 +83,8 @@ list_members() {
     debian_guest | debian_host | launcher | older_launcher) echo modules bootstrap ;;
     qemu10 | qemu11 | ovn) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
-    control_plane | kubernetes | oldest_api | helm | helm4 | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
+    etcd | helm | helm4 | kubernetes | oldest_api | k3s_kubernetes | node_programs) echo modules ca-certificates ;;
+    actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
     *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the usage in $0" ;;
   esac
 }
@@ -100,6 +105,7 @@ requirements=(
   "ip iproute2"
   "nft nftables"
   "iptables iptables"
+  "ipset ipset"
   "openssl openssl"
   "shellcheck shellcheck"
   "clang-format-19 clang-format-19"
@@ -113,8 +119,8 @@ requirements=(
   "sfdisk fdisk"
   "xorriso xorriso"
   "go golang-go"
-  "etcd etcd-server"
-  "etcdctl etcd-client"
+  "/usr/bin/etcd etcd-server"
+  "/usr/bin/etcdctl etcd-client"
   "psql postgresql-client"
   "/usr/lib/postgresql/*/bin/pgbench|/usr/libexec/postgresql*/pgbench postgresql-contrib"
   "redis-server redis-server"
@@ -408,37 +414,15 @@ setup_kvm() {
   done
 }
 
-setup_kubernetes() {
-  TWINRUN_KUBERNETES=current bash test/lab/kubernetes/build.sh >/dev/null
-}
+install_programs() { "$node" test/lab/kubernetes/install-programs.ts "$@" >/dev/null; }
 
-setup_control_plane() {
-  # One build of all programs is faster than two builds.
-  is_needed kubernetes ||
-    TWINRUN_KUBERNETES=current bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} kubectl helm >/dev/null
-}
-
-setup_helm() {
-  bash test/lab/kubernetes/build.sh helm >/dev/null
-}
-
-setup_helm4() {
-  local version place
-  version=$(sed -n 's/^helm4=//p' test/lab/kubernetes/conda-forge.env)
-  place=$cache/helm-$version
-  if [ -x "$place/bin/helm" ]; then
-    return
-  fi
-  if ! command -v micromamba >/dev/null; then
-    report "Helm 4 was not installed: install micromamba, or provide it as \$TWINRUN_KUBERNETES_DIR/helm4"
-    return
-  fi
-  report "installing Helm $version"
-  rm -rf "$place" "$place.packages"
-  run_logged helm4 micromamba create --yes --quiet --no-deps --root-prefix "$place.packages" --prefix "$place" \
-    --override-channels --channel conda-forge "kubernetes-helm=$version"
-  rm -rf "$place.packages"
-}
+setup_etcd() { install_programs etcd; }
+setup_helm() { install_programs helm; }
+setup_helm4() { install_programs helm4; }
+setup_kubernetes() { install_programs kubernetes; }
+setup_oldest_api() { TWINRUN_KUBERNETES=oldest install_programs kubernetes; }
+setup_k3s_kubernetes() { TWINRUN_KUBERNETES=k3s install_programs kubernetes; }
+setup_node_programs() { install_programs debian containerd cni kube-router coredns; }
 
 setup_actionlint() {
   local place=$cache/actionlint
@@ -450,11 +434,6 @@ setup_actionlint() {
   run_logged actionlint micromamba create --yes --quiet --root-prefix "$place.packages" --prefix "$place" \
     --override-channels --channel conda-forge actionlint=1.7
   rm -rf "$place.packages"
-}
-
-setup_oldest_api() {
-  TWINRUN_KUBERNETES=oldest bash test/lab/kubernetes/build.sh kube-{apiserver,controller-manager,scheduler} >/dev/null ||
-    report "the oldest Kubernetes was not installed: tests with TWINRUN_KUBERNETES=oldest are skipped"
 }
 
 build_launcher() {
@@ -481,7 +460,7 @@ take_turns() {
 
 run_step() {
   case $1 in
-    packages | helm4 | actionlint | stryker | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
+    packages | actionlint | stryker | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
     *) "setup_$1" ;;
   esac
 }
@@ -514,14 +493,12 @@ end_groups() {
 trap 'end_groups; exit 130' INT TERM HUP
 
 add_needs "$@"
-if is_needed control_plane && [ "${TWINRUN_KUBERNETES:-}" = oldest ]; then
-  add_needs oldest_api
-fi
 if [ "$(list_missing_packages)" != "" ]; then
   run_step packages
 fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_in_parallel launcher debian_guest qemu10 qemu11 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_in_parallel older_launcher debian_host kvm ovn windows_guest helm helm4 actionlint stryker
+run_in_parallel launcher debian_guest qemu10 qemu11 kubernetes etcd helm node_programs oldest_api busybox_guest seaweedfs minio glibc \
+  pages shim
+run_in_parallel older_launcher debian_host k3s_kubernetes kvm ovn windows_guest helm4 actionlint stryker

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import { parseCommandLine } from "../../src/ui/cli/command-line.ts";
-import { readPin } from "../lab/kubernetes/programs.ts";
+import { CONDA_KUBERNETES } from "../lab/kubernetes/program-sources.ts";
 import { optionalParts, templateChart } from "./chart.ts";
 
 const root = join(import.meta.dirname, "../..");
@@ -108,7 +108,7 @@ test.each([
 test("the oldest KubeVirt runs on the oldest Kubernetes", () => {
   expect(runKind({ KUBEVIRT: "oldest" }).status).toBe(0);
   expect(read("calls")).toContain("/v1.4.1/kubevirt-operator.yaml");
-  expect(read("calls")).toContain(`kindest/node:v${readPin("oldest").replace(/\d+$/, "")}`);
+  expect(read("calls")).toContain(`kindest/node:v${CONDA_KUBERNETES.oldest.replace(/\d+$/, "")}`);
 });
 
 test.each([

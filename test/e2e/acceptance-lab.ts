@@ -7,7 +7,7 @@ import { provideTwinrunImages } from "../lab/kubernetes/images.ts";
 import { agentPollAnnotation } from "../lab/kubernetes/kubevirt/domain-report.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
 import { buildProtectedGuest } from "./guest-manifests.ts";
-import { chartValues, type Platform, startPlatform } from "./platform.ts";
+import { type Platform, startPlatform } from "./platform.ts";
 
 const guest = {
   name: "counter",
@@ -50,7 +50,6 @@ export function configureSuite({ lab }: Platform): Readonly<Record<string, strin
     ),
     ADDRESS: `${guest.address}:7000`,
     CLIENT: `ip netns exec ${lab.network.clientNamespace}`,
-    HELM_ARGS: `--values ${write("values.json", chartValues("etcd"))}`,
     WAIT_SECONDS: "240",
     BOOT_SECONDS: "45",
   };

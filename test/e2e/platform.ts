@@ -9,13 +9,15 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { readEtcdImage } from "../../config/release/pins.ts";
 import { parseGuestPair } from "../../src/api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { present } from "../../src/lib/assert.ts";
+import { type Json, mergeJson } from "../../src/lib/json-merge.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../lab/command-output.ts";
-import { etcdImage, provideTwinrunImages } from "../lab/kubernetes/images.ts";
+import { provideTwinrunImages } from "../lab/kubernetes/images.ts";
 import { type LabKubevirt, startKubevirt } from "../lab/kubernetes/kubevirt/lab-kubevirt.ts";
 import {
   type LauncherImage,
@@ -25,7 +27,8 @@ import {
 } from "../lab/kubernetes/kubevirt/launcher-image.ts";
 import { type KubernetesLab, type KubernetesLabOptions, startLab } from "../lab/kubernetes/lab.ts";
 import { lanBridge, lanIpam } from "../lab/kubernetes/network.ts";
-import { requirePrograms } from "../lab/kubernetes/programs.ts";
+import { provideEtcdImage } from "../lab/kubernetes/program-image.ts";
+import { requireProgram } from "../lab/kubernetes/programs.ts";
 import type { GuestKind } from "../lab/guests.ts";
 import { provideImage } from "../lab/images.ts";
 import { RELAX_CONNTRACK } from "../lab/host-firewall.ts";
@@ -68,13 +71,13 @@ export const podAttachment = "lan-pods";
 export const chart = join(import.meta.dirname, "../../charts/twinrun");
 const pollMs = 100;
 
-/** The chart's values for the lab. */
-export function chartValues(store: PlatformOptions["store"]): {
-  readonly quorum: { readonly store: string; readonly etcd: object };
-} {
-  const [repository = "", tag = ""] = etcdImage.split(/:(?=[^:]*$)/);
-  return { quorum: { store, etcd: { image: { repository, tag }, storageClassName: "lab-local" } } };
-}
+/** What a user sets to get this store. */
+export const chartValues = (store: PlatformOptions["store"]): Json => (store === "etcd" ? {} : { quorum: { store } });
+
+/** The default etcd of earlier charts does not start, so whoever has a quorum with them has chosen an older image. */
+const OLDER_ETCD_TAG = "3.5.37-0";
+export const olderEtcdImage = readEtcdImage().replace(/[^:]+$/, OLDER_ETCD_TAG);
+const olderEtcdValues = { quorum: { etcd: { image: { tag: OLDER_ETCD_TAG } } } };
 
 /** Set by config/tools/environment.mjs, so only in a test file. */
 const { sharedCluster } = globalThis as { readonly sharedCluster?: SharedCluster };
@@ -96,6 +99,9 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
   const launchers = await provideLaunchers(options);
   const own = options.images ?? (await provideTwinrunImages(log));
   const images = [...launchers.map(({ archive }) => archive), ...own, ...releases.flatMap((each) => each.images)];
+  if (releases.length > 0 && options.installChart === undefined) {
+    images.push(await provideEtcdImage(log, olderEtcdImage));
+  }
   const disks: Record<string, string> = { ...options.webImages };
   for (const kind of kinds) {
     images.push(await provideKernelImage(kind, log));
@@ -164,7 +170,7 @@ export class Installation {
 
   /** Runs Helm in the system namespace, with values where the command takes any; throws its error output on failure. */
   async helm(command: readonly string[], values?: object): Promise<string> {
-    const program = present(requirePrograms(["helm"]).get("helm"), "helm");
+    const program = requireProgram("helm");
     const directory = mkdtempSync(join(tmpdir(), "twinrun-helm-"));
     try {
       const path = join(directory, "values.json");
@@ -294,7 +300,8 @@ export class Platform extends Installation {
     await this.apply(buildAttachment("lan"));
     await this.apply(buildAttachment(podAttachment, lanIpam));
     log(`helm install twinrun, quorum store ${store}`);
-    await (installChart?.(this) ?? this.installChart(chartValues(store), log, first?.chart));
+    const values = first === undefined ? chartValues(store) : mergeJson(olderEtcdValues, chartValues(store));
+    await (installChart?.(this) ?? this.installChart(values, log, first?.chart));
   }
 }
 

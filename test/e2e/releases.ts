@@ -110,7 +110,7 @@ async function provideRelease(name: string, log: Log, fill: (tree: string) => vo
     const buildScript = join(tree, "test/lab/kubernetes/images.ts");
     const child = spawn(process.execPath, [buildScript], { env: { ...withSystemLibraries, TWINRUN_CACHE: cache } });
     const built = (await collectOutput(child, ["node", buildScript], "here")).trim().split("\n");
-    // The etcd is that of this machine, whatever the release.
+    // The script's other image is a stand-in for etcd.
     const images = built.filter((path) => basename(path).startsWith("twinrun-"));
     assert(images.length > 0, `images of ${name} are among ${built.join(", ")}`);
     log(`the release ${tag} is ready`);

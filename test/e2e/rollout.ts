@@ -1,5 +1,6 @@
 /** The pods of Twinrun while an upgrade or a rollback replaces them. */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
 import { log } from "./witness.ts";
@@ -71,4 +72,9 @@ export async function waitForRollout(platform: Platform, matches: (pod: TwinrunP
     }
     await sleep(500);
   }
+}
+
+export function isRenewed({ status }: ProtectedVm): boolean {
+  const reconciling = status?.conditions?.find(({ type }) => type === "Reconciling");
+  return reconciling?.status === "False" && !reconciling.message.includes("outdated");
 }

@@ -7,11 +7,13 @@
  * Releases of 0.1.0 create second replicas in a shared namespace. One VM runs there, and the upgrade has to empty it.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { readEtcdImage } from "../../config/release/pins.ts";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { parseGuestPair } from "../../src/api/guest-pair.ts";
 import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-rollout.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import { execEtcdctl } from "../../src/ui/doctor/quorum-commands.ts";
 import { present } from "../../src/lib/assert.ts";
 import { mergeJson } from "../../src/lib/json-merge.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
@@ -19,13 +21,15 @@ import { sendGuestCommand } from "../lab/guest-commands.ts";
 import { twinrunImage } from "../lab/kubernetes/images.ts";
 import { waitForFastCheckpoints } from "./fast-checkpoints.ts";
 import { buildProtectedGuest, type ManifestOptions } from "./guest-manifests.ts";
-import { chart, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
+import { kubectl } from "./kubectl.ts";
+import { chart, olderEtcdImage, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
 import { ProtectionWatch, type UnprotectedInterval } from "./protection-watch.ts";
 import { provideEarlierRelease, provideNextProtocol, type Release } from "./releases.ts";
 import {
   componentNames,
   componentOf,
   components,
+  isRenewed,
   pods,
   type TwinrunPod,
   waitForRollout,
@@ -67,11 +71,6 @@ function buildWithSecret(vm: ManifestOptions): KubeObject {
 
 const readReason = ({ status }: ProtectedVm): string =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason ?? "";
-
-function isRenewed({ status }: ProtectedVm): boolean {
-  const reconciling = status?.conditions?.find(({ type }) => type === "Reconciling");
-  return reconciling?.status === "False" && !reconciling.message.includes("outdated");
-}
 
 /**
  * The resyncs that a new hook costs a VM: its standby is renewed or moves into the VM's namespace, and the VM switches over.
@@ -262,6 +261,21 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     return items.filter((pod) => componentOf(pod) === "agent");
   }
 
+  async function listEtcdImages(): Promise<ReadonlySet<string>> {
+    const flags = [
+      "--selector=app.kubernetes.io/component=etcd",
+      "--output=jsonpath={.items[*].spec.containers[0].image}",
+    ];
+    return new Set((await kubectl(platform, "get", "pods", "--namespace", systemNamespace, ...flags)).split(" "));
+  }
+
+  /** A record that was lost and written again would have a later revision of creation. */
+  async function listRecordOrigins(): Promise<readonly string[]> {
+    const context = { cluster: platform.cluster, call: {}, systemNamespace };
+    const fields = await execEtcdctl(context, "twinrun-etcd-0-0", ["get", "--prefix", "/", "--write-out=fields"]);
+    return fields.match(/^"Key".*\n"CreateRevision".*/gm) ?? [];
+  }
+
   /** Replicas of 0.1.0 move only when the administrator decides so. */
   const upgrade = (values?: object): Promise<string> =>
     platform.helm(["upgrade", "twinrun", target.chart, flag, "--set", "guests.move=true"], values);
@@ -290,6 +304,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
         const least = await readiness.stop();
         expect(componentNames.filter((name) => (least[name] ?? 0) < components[name].readyMin)).toEqual([]);
         await expectAgentsAhead(seen);
+        expect(await listEtcdImages()).toEqual(new Set([olderEtcdImage]));
         // Moves and renewals come last, one after the other.
         const first = present(seen.at(-2), "a move");
         expect(seen.at(-1)?.sinceMs).toBeGreaterThan(first.sinceMs + first.unprotectedMs);
@@ -333,6 +348,19 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       async () => {
         await change("rollback", () => platform.helm(["rollback", "twinrun", "1"]), isOf(earlier.tag));
         await startStoppedVm();
+      },
+      2 * faultMsMax,
+    );
+
+    test(
+      "the chart's etcd opens the records of the older one",
+      async () => {
+        const before = await listRecordOrigins();
+        expect(before.length).toBeGreaterThanOrEqual(3);
+        const values = { quorum: { etcd: { image: { tag: readEtcdImage().replace(/^.*:/, "") } } } };
+        await change("upgrade with etcd", () => upgrade(values), isOf(target.tag), 3);
+        expect(await listEtcdImages()).toEqual(new Set([readEtcdImage()]));
+        expect(await listRecordOrigins()).toEqual(expect.arrayContaining([...before]));
       },
       2 * faultMsMax,
     );

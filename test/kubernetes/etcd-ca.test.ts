@@ -18,6 +18,7 @@ import { EtcdStore } from "../../src/replication/quorum/etcd-store.ts";
 import { renderChart } from "../chart/chart.ts";
 import { findFreePort, waitForListener } from "../fixtures/free-port.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
+import { requireProgram } from "../lab/kubernetes/programs.ts";
 
 const DAY_MS = 86_400_000;
 const LIFETIME_DAYS = 3_650;
@@ -88,7 +89,9 @@ async function startEtcd(): Promise<string> {
     ...[`--cert-file=${pathOf(SERVER, "tls.crt")}`, `--key-file=${pathOf(SERVER, "tls.key")}`],
     `--trusted-ca-file=${pathOf(SERVER, "ca.crt")}`,
   ];
-  const child = spawn("setpriv", ["--pdeathsig", "KILL", "etcd", ...flags], { stdio: ["ignore", "ignore", "pipe"] });
+  const child = spawn("setpriv", ["--pdeathsig", "KILL", requireProgram("etcd"), ...flags], {
+    stdio: ["ignore", "ignore", "pipe"],
+  });
   etcd = child;
   // It listens before it has read its CA.
   await new Promise<void>((resolve) => {

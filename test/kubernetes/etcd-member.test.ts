@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
 import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { parse } from "yaml";
@@ -22,6 +22,7 @@ import { findFreePort } from "../fixtures/free-port.ts";
 import { killMember } from "../fixtures/quorum/etcd-members.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
+import { requireProgram } from "../lab/kubernetes/programs.ts";
 import { root } from "../repository.ts";
 
 jest.setTimeout(300_000);
@@ -38,6 +39,7 @@ let plane: ControlPlane;
 let directory: string;
 let context: Parameters<typeof readReplacementOffer>[0];
 
+const findEtcd = (): string => dirname(requireProgram("etcd"));
 const memberOf = (index: number): Member => present(members[index], "a member");
 
 async function send(method: string, path: string, body?: object): Promise<Json> {
@@ -69,7 +71,7 @@ function execInPod({ pod, command }: { readonly pod: string; readonly command: r
   let onOutput: (part: Buffer) => void;
   const restore = (text: string): string =>
     members.reduce((result, each) => result.replaceAll(`127.0.0.1:${each.peerPort}`, `${each.clusterIp}:2380`), text);
-  const ended = promisify(execFile)(program, args).then(
+  const ended = promisify(execFile)(program, args, { env: { PATH: findEtcd() } }).then(
     ({ stdout }) => onOutput(Buffer.from(restore(stdout))),
     (error: unknown) => Promise.reject(new KubeFailure({ code: "BadAnswer", reason: "" }, String(error))),
   );
@@ -90,7 +92,7 @@ async function startMember(index: number): Promise<void> {
   const env = Object.fromEntries(readObjects(container, "env").map(({ name, value }) => [String(name), String(value)]));
   memberOf(index).process = spawn("setpriv", ["--pdeathsig", "KILL", ...command], {
     stdio: "ignore",
-    env: { ...env, PATH: process.env["PATH"] },
+    env: { ...env, PATH: `${findEtcd()}:/usr/bin` },
   });
   await setReady(path, "True");
 }

@@ -9,15 +9,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { kindOf, type KubeObject, type ResourceKind } from "../../../src/platform/kube/kube-object.ts";
 import { twinrunImage } from "../../lab/kubernetes/images.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
-import {
-  chart,
-  chartValues,
-  isReady,
-  type Platform,
-  startPlatform,
-  systemNamespace,
-  tenantNamespace,
-} from "../platform.ts";
+import { kubectl } from "../kubectl.ts";
+import { chart, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { componentNames, componentOf, pods, type TwinrunPod } from "../rollout.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
@@ -35,7 +28,6 @@ async function listPodUids(platform: Platform): Promise<string[]> {
 describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   let platform: Platform;
   let witness: ClusterWitness;
-  const values = chartValues("etcd");
 
   beforeAll(async () => {
     platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
@@ -80,11 +72,15 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
     "a pod of a tenant gets nothing from any port of Twinrun, with no certificate, its own or a stolen one",
     async () => {
       const targets = await listPorts(platform, guest);
-      const output = await checkPortAccess(platform, targets);
-      log(output);
-      const responses = output.split("\n").map((line) => /^(\S+) ([^:]+): (.*)$/.exec(line)?.slice(1) ?? []);
-      expect(responses.length).toBe(targets.length * 4);
-      expect(responses.filter(([, , what]) => what !== "0 bytes")).toEqual([]);
+      const listUnusual = async (): Promise<ReadonlySet<string>> => {
+        const lines = (await checkPortAccess(platform, targets)).split("\n");
+        expect(lines.length).toBe(targets.length * 4);
+        return new Set(lines.filter((line) => !line.endsWith(": 0 bytes")).map((line) => line.replace(/ .*:/, ":")));
+      };
+      expect(await listUnusual()).toEqual(new Set(["etcd-clients: not reached", "etcd-peers: not reached"]));
+      // Not every cluster enforces policies.
+      await kubectl(platform, "delete", "networkpolicy", "twinrun-etcd", "--namespace", systemNamespace);
+      expect(await listUnusual()).toEqual(new Set());
     },
     faultMsMax,
   );
@@ -94,7 +90,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
     async () => {
       const before = await listPodUids(platform);
       const agent = { resources: { requests: { memory: "4Ti" } } };
-      const output = await platform.helm(["upgrade", "twinrun", chart], { ...values, agent }).catch(String);
+      const output = await platform.helm(["upgrade", "twinrun", chart], { agent }).catch(String);
       expect(output).toMatch(/node-a \(memory\).*node-b .*--set agent.surge=false/);
       expect(await listPodUids(platform)).toEqual(before);
     },
@@ -185,6 +181,7 @@ async function checkPortAccess(platform: Platform, targets: readonly string[]): 
   ];
   const args = ["--input-type=module-typescript", "--eval", script, "--", ...targets];
   const ref = { kind: pods, namespace: tenantNamespace, name: "knock" };
+  await kubectl(platform, "delete", "pod", ref.name, "--namespace", tenantNamespace, "--ignore-not-found");
   await platform.cluster.create({
     apiVersion: "v1",
     kind: "Pod",

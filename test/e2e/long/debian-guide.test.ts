@@ -3,7 +3,6 @@
  * reconnects. Nobody helps the site to recover. k3s, Multus, local-path and KubeVirt are stand-ins (test/lab/debian/k3s).
  */
 import { afterAll, beforeAll, expect, jest } from "@jest/globals";
-import { readEtcdImage } from "../../../config/release/images.ts";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Client, startClient } from "../../lab/clients/client-process.ts";
@@ -11,7 +10,6 @@ import type { DebianHost } from "../../lab/debian/host.ts";
 import { startGuideSite } from "../../lab/debian/k3s/guide-site.ts";
 import type { K3sSite } from "../../lab/debian/k3s/k3s-site.ts";
 import { dataPath, storagePath } from "../../lab/debian/k3s/settings.ts";
-import { etcdImage } from "../../lab/kubernetes/images.ts";
 import { WEB_IMAGES } from "../../lab/kubernetes/kubevirt/data-volumes.ts";
 import { read } from "../../repository.ts";
 import { readBlocks, readStep } from "../manual-steps.ts";
@@ -154,8 +152,6 @@ describeOnCluster(import.meta.filename)("the page for two servers, on Debian", (
     await run(witness, `K3S_TOKEN=${token} ${third}`);
     for (const host of [a, b, witness]) {
       expect(await host.run("systemd-inhibit --list")).toContain("kubelet");
-      // The real bundle has the chart's etcd.
-      await host.run(`k3s ctr images tag ${etcdImage} ${readEtcdImage()}`);
     }
   });
 

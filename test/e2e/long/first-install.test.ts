@@ -7,15 +7,14 @@ import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
-import { readEtcdImage } from "../../../config/release/images.ts";
+import { join } from "node:path";
 import type { Sbom } from "../../../config/release/sbom.ts";
 import { readVersion } from "../../../config/release/version.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { publishBaseImage } from "../../lab/kubernetes/containerfile.ts";
-import { etcdImage, provideTwinrunImages } from "../../lab/kubernetes/images.ts";
 import { containerdSocket } from "../../lab/kubernetes/node.ts";
+import { provideEtcdImage } from "../../lab/kubernetes/program-image.ts";
 import { requirePrograms } from "../../lab/kubernetes/programs.ts";
 import { LoopbackRegistry } from "../../release/loopback-registry.ts";
 import { commitAll } from "../../release/scratch-repository.ts";
@@ -63,14 +62,13 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
   const release = (more = ""): Promise<string> =>
     runShell(`${findCommand("make release")} BASE_IMAGE=${baseImage} ${more}`, tree);
 
-  /** With KubeVirt and without Twinrun. The lab reaches no public registry, so its etcd gets the name of the chart's. */
+  /** With KubeVirt and without Twinrun. The lab reaches no public registry, so the nodes already have the chart's etcd. */
   async function startCluster(): Promise<void> {
-    const images = (await provideTwinrunImages(log)).filter((path) => basename(path).startsWith("etcd-"));
+    const images = [await provideEtcdImage(log)];
     platform = await startPlatform({ store: "etcd", kinds: ["busybox"], images, installChart: async () => {}, log });
     env["KUBECONFIG"] = platform.lab.kubeconfigPath;
     const ctr = ["ctr", "--address", containerdSocket, "--namespace", "k8s.io", "images"];
     for (const name of platform.lab.nodeNames) {
-      await platform.lab.node(name).execute([...ctr, "tag", etcdImage, readEtcdImage()]);
       expect(await platform.lab.node(name).execute([...ctr, "list", "--quiet"])).not.toContain("/twinrun/twinrun");
     }
     await registry.exposeTo(platform.lab);

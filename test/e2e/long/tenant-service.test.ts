@@ -1,7 +1,7 @@
 /**
  * KubeVirt's quickstart VM, and a HighAvailability VM from a template, behind Services in a namespace with a NetworkPolicy, a
  * ResourceQuota and Multus isolation. The VMs run on node-a and node-b, the operators on node-b and node-c, the clients on node-c.
- * The lab's CNI enforces no NetworkPolicy, so the API server evaluates the policy's selector.
+ * As on Talos, the launchers have the seccomp profile RuntimeDefault, which denies userfaultfd.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { join } from "node:path";
@@ -17,6 +17,7 @@ import { kubectl, twinrun } from "../kubectl.ts";
 import { findLeader } from "../operator-metrics.ts";
 import {
   chartValues,
+  kubevirtNamespace,
   type Platform,
   startPlatform,
   systemNamespace,
@@ -142,6 +143,8 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     const labelSelector = labels.map((entry) => entry.join("=")).join(",");
     const { items } = await platform.cluster.list(kinds.pod, { namespace, labelSelector });
     const running = items.filter((pod) => readText(pod, "status", "phase") === "Running");
+    const profiles = running.map((pod) => readText(pod, "spec", "securityContext", "seccompProfile", "type"));
+    expect(profiles.filter((type) => type !== "RuntimeDefault")).toEqual([]);
     return running.map((pod) => readText(pod, "spec", "nodeName")).sort();
   }
 
@@ -213,6 +216,9 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
       log,
       installChart: (started) => started.installChart(values, log),
     });
+    const seccompConfiguration = { virtualMachineInstanceProfile: { customProfile: { runtimeDefaultProfile: true } } };
+    const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };
+    await platform.cluster.patch(kubevirt, { spec: { configuration: { seccompConfiguration } } });
     const archive = await provideContainerDisk("busybox");
     await Promise.all(protection.placement.nodes.map((node) => platform.lab.importImage(node, archive)));
     await platform.setNamespaceIsolation(true);

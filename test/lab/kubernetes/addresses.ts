@@ -18,6 +18,7 @@ export type AddressPlan = {
   readonly podRange: string;
   readonly serviceRange: string;
   readonly apiServiceAddress: string;
+  readonly dnsServiceAddress: string;
   readonly defaultRoute: string;
   /** The family's name in nftables. */
   readonly nft: string;
@@ -31,6 +32,7 @@ const plans: Readonly<Record<string, AddressPlan>> = {
     podRange: "10.79.0.0/16",
     serviceRange: "10.96.0.0/16",
     apiServiceAddress: "10.96.0.1",
+    dnsServiceAddress: "10.96.0.10",
     defaultRoute: "0.0.0.0/0",
     nft: "ip",
   },
@@ -41,6 +43,7 @@ const plans: Readonly<Record<string, AddressPlan>> = {
     podRange: "fd79::/16",
     serviceRange: "fd96::/112",
     apiServiceAddress: "fd96::1",
+    dnsServiceAddress: "fd96::a",
     defaultRoute: "::/0",
     nft: "ip6",
   },

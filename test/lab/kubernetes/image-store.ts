@@ -26,7 +26,7 @@ import { Failure } from "../../../src/lib/failure.ts";
 import { volatileBase } from "../hosts.ts";
 import { cachePath, lockFile } from "../images.ts";
 import { writeDockerArchive, writeTar } from "./docker-archive.ts";
-import { debianEnvironment, requireDebianRoot } from "./programs.ts";
+import { requireDebianRoot, requireProgram } from "./programs.ts";
 
 export class ImageImportFailure extends Failure<{ readonly code: "ImageNotImported" }> {}
 
@@ -98,7 +98,7 @@ function succeeds(command: readonly string[]): Promise<boolean> {
 function hashArchives(archives: readonly string[]): string {
   const busybox = join(requireDebianRoot(), "bin/busybox");
   const hash = createHash("sha256");
-  for (const path of [busybox, ...archives]) {
+  for (const path of [requireProgram("containerd"), busybox, ...archives]) {
     const { size, mtimeMs } = statSync(path);
     hash.update(`${path}\0${size}\0${mtimeMs}\0`);
   }
@@ -132,12 +132,12 @@ async function importImages(root: string, directory: string, archives: readonly 
   const socket = join(directory, "socket");
   const config = join(directory, "config.toml");
   writeFileSync(config, encodeStoreConfig(root, directory, socket));
-  const command = ["--pdeathsig", "KILL", "unshare", "--mount", "containerd", "--config", config];
-  const containerd = spawn("setpriv", command, { stdio: "ignore", env: debianEnvironment() });
+  const command = ["--pdeathsig", "KILL", "unshare", "--mount", requireProgram("containerd"), "--config", config];
+  const containerd = spawn("setpriv", command, { stdio: "ignore" });
   const ended = new Promise((resolve) => containerd.once("exit", resolve));
   const ctr = (...args: string[]): Promise<boolean> =>
     new Promise((resolve, reject) => {
-      spawn("ctr", ["--address", socket, ...args], { stdio: "ignore", env: debianEnvironment() })
+      spawn(requireProgram("ctr"), ["--address", socket, ...args], { stdio: "ignore" })
         .on("error", reject)
         .on("close", (status) => {
           resolve(status === 0);
@@ -162,10 +162,10 @@ async function importImages(root: string, directory: string, archives: readonly 
   }
 }
 
-const encodeStoreConfig = (root: string, directory: string, socket: string): string => `version = 2
+const encodeStoreConfig = (root: string, directory: string, socket: string): string => `version = 3
 root = "${root}"
 state = "${join(directory, "state")}"
-disabled_plugins = ["io.containerd.grpc.v1.cri"]
+disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.nri.v1.nri"]
 [grpc]
   address = "${socket}"
 `;

@@ -6,7 +6,8 @@
  *   docker.io/twinrun/twinrun:VERSION         node in /opt/twinrun: arguments begin with src/main/operator.ts or the like
  *   docker.io/twinrun/twinrun-hook:VERSION    the same files, starts the hook with the arguments it is given, if any
  *   docker.io/twinrun/twinrun-vault:VERSION   on request: the first with QEMU's tools for disks, but without QEMU itself
- *   docker.io/lab/etcd:1                      the etcd and etcdctl of this machine
+ *
+ * The chart's etcd image comes with them (program-image.ts).
  *
  * Kept in $TWINRUN_CACHE/kubernetes/twinrun-images, named by the hash of their inputs; layers that did not change are
  * reused. Needs root to compile the hook's code as its runtime user.
@@ -38,7 +39,8 @@ import { cachePath, lockFile } from "../images.ts";
 import { nodeOf } from "../release-node.ts";
 import { writeDockerArchive, writeTar } from "./docker-archive.ts";
 import { provideImageShim } from "./image-shim.ts";
-import { requireDebianRoot, requirePrograms } from "./programs.ts";
+import { provideEtcdImage } from "./program-image.ts";
+import { requireDebianRoot } from "./programs.ts";
 
 const checkout = join(import.meta.dirname, "../../..");
 const { version } = JSON.parse(readFileSync(join(checkout, "package.json"), "utf8")) as { version: string };
@@ -46,7 +48,6 @@ const { version } = JSON.parse(readFileSync(join(checkout, "package.json"), "utf
 export const twinrunImage = `docker.io/twinrun/twinrun:${version}`;
 export const hookImage = `docker.io/twinrun/twinrun-hook:${version}`;
 export const vaultImage = `docker.io/twinrun/twinrun-vault:${version}`;
-export const etcdImage = "docker.io/lab/etcd:1";
 
 type LogLine = (line: string) => void;
 
@@ -90,7 +91,6 @@ export async function provideTwinrunImages(log: LogLine, hasVault = false): Prom
     const base = provideLayer(cacheDirectory, "base", hashOf(listBaseFiles()), fillBase);
     const modules = provideLayer(cacheDirectory, "modules", hashOf([join(checkout, "package-lock.json")]), fillModules);
     const source = await provideSource(cacheDirectory, [base, modules], await provideImageShim(log));
-    const etcd = provideLayer(cacheDirectory, "etcd", hashOf(listEtcdFiles()), fillEtcd);
     const provideVault = (): string => {
       const tools = provideLayer(cacheDirectory, "disk-tools", hashOf(listDiskTools()), (root) => {
         listDiskTools().forEach((path) => copyInto(root, path));
@@ -98,15 +98,9 @@ export async function provideTwinrunImages(log: LogLine, hasVault = false): Prom
       const [vaultImages, layers] = [[{ name: vaultImage, config: nodeConfig }], [base, modules, source, tools]];
       return provideArchive(cacheDirectory, { name: "vault", images: vaultImages, layers, log });
     };
-    const etcdConfig = { Entrypoint: ["etcd"], Env: [searchPath], User: "65532:65532" };
     return [
       provideArchive(cacheDirectory, { name: "twinrun", images, layers: [base, modules, source], log }),
-      provideArchive(cacheDirectory, {
-        name: "etcd",
-        images: [{ name: etcdImage, config: etcdConfig }],
-        layers: [etcd],
-        log,
-      }),
+      await provideEtcdImage(log),
       ...(hasVault ? [provideVault()] : []),
     ];
   } finally {
@@ -146,8 +140,6 @@ function listRuntimeFiles(binary: string): string[] {
 }
 
 const findNode = (): string => realpathSync(nodeOf(checkout));
-const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "etcd");
-const listEtcdFiles = (): string[] => [...new Set([findEtcd(), "/usr/bin/etcdctl"].flatMap(listRuntimeFiles))];
 const listDiskTools = (): string[] => [
   ...new Set(["/usr/bin/qemu-img", "/usr/bin/qemu-storage-daemon"].flatMap(listRuntimeFiles)),
 ];
@@ -209,14 +201,6 @@ function fillModules(root: string): void {
       rmSync(join(entry.parentPath, entry.name));
     }
   }
-}
-
-function fillEtcd(root: string): void {
-  for (const path of listEtcdFiles()) {
-    copyInto(root, path === findEtcd() ? "/usr/bin/etcd" : path);
-  }
-  copyFileSync(findEtcd(), join(root, "usr/bin/etcd"));
-  mkdirSync(join(root, "var/lib/etcd"), { recursive: true });
 }
 
 const listSource = (): string[] =>

@@ -209,6 +209,25 @@ describeLab("three nodes", () => {
     });
   });
 
+  test("resolve the names of Services", async () => {
+    const query = "busybox nslookup -type=a web.default.svc.cluster.local || true";
+    expect(await waitFor(() => Promise.resolve(/Name:[^]*/.exec(execInPod("writer", query))?.[0]))).toContain(
+      "10.96.7.7",
+    );
+  });
+
+  test("enforce a NetworkPolicy while it exists", async () => {
+    const policies = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
+    const waitForReplies = (count: number): Promise<unknown> =>
+      waitFor(() => Promise.resolve(parse(execInPod("writer", queryFromPod)).length === count || undefined));
+    await waitForReplies(8);
+    const spec = { podSelector: { matchLabels: { app: "web" } }, policyTypes: ["Ingress"] };
+    await create(policies, { metadata: { name: "closed" }, spec });
+    await waitForReplies(0);
+    await lab.plane.admin.send("DELETE", `${policies}/closed`);
+    await waitForReplies(8);
+  });
+
   test(
     "reach pods of every node by a service's address, from a node and from a pod, and the API server too",
     async () => {

@@ -1,6 +1,6 @@
 /**
- * Local Kubernetes cluster: a real control plane and nodes (three by default) on the networks of network.ts, a storage
- * class backed by node directories, and hardware fault injection.
+ * Local Kubernetes cluster: a real control plane and nodes (three by default) on the networks of network.ts, with cluster
+ * DNS, enforced NetworkPolicies, a storage class backed by node directories, and hardware fault injection.
  *
  * `stop` removes everything. After kill -9 the lab's processes die with their parent, and its files are removed by the
  * next lab or by `node test/lab/hosts.ts clean`.
@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { present } from "../../../src/lib/assert.ts";
 import { REPLICATION_LINKS_ANNOTATION } from "../../../src/api/requests.ts";
 import { type LabRecord, removeDeadLabs, removeLeftovers, type SpawnOptions, writeLabRecord } from "../hosts.ts";
+import { deployClusterDns, provideDnsImage } from "./cluster-dns.ts";
 import { type ControlPlane, startControlPlane } from "./control-plane.ts";
 import type { ControlPlaneHostOptions } from "./control-plane-host.ts";
 import { FaultyVolumes } from "./faulty-volumes.ts";
@@ -54,7 +55,7 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
   const namespaces = LabNetwork.listNamespaces(id, nodes);
   const record = writeLabRecord(id, { namespaces, directories: [directory] });
   mkdirSync(directory, { mode: 0o700 });
-  const imageStore = provideImageStore(images, log);
+  const imageStore = provideDnsImage(log).then((dns) => provideImageStore([...images, dns], log));
   // The error surfaces when a node boots.
   imageStore.catch(() => undefined);
   let lab: KubernetesLab | undefined;
@@ -154,6 +155,7 @@ export class KubernetesLab {
   /** Boots all nodes in parallel during startup. */
   async boot(log: (line: string) => void): Promise<void> {
     await this.storage.start();
+    await deployClusterDns(this.plane.admin);
     await Promise.all(
       [...this.#nodes.values()].map(async (node) => {
         const bootedAt = new Date();

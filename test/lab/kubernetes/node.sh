@@ -1,7 +1,8 @@
 #!/bin/bash
-# Becomes a Kubernetes node: containerd, kubelet and kube-proxy, in namespaces that the caller made (test/lab/kubernetes/node.ts).
+# Becomes a Kubernetes node: containerd, kubelet, kube-proxy and kube-router, in namespaces that node.ts has made.
 #
-# usage: node.sh DIRECTORY NODE CGROUP      DIRECTORY is the node's disk; DEBIAN_ROOT, PROGRAMS, NODEJS, NODE_ADDRESS are set
+# usage: node.sh DIRECTORY NODE CGROUP      DIRECTORY is the node's disk. DEBIAN_ROOT, CNI_PLUGINS, NODEJS, NODE_ADDRESS and ROUTER_FLAGS
+#                                           are set, and PROGRAMS has paths with colons between them
 #
 # Root of new mount, PID and UTS namespaces, inside the network namespace of the node. With a PID namespace of its own a node
 # ends as one, and what asks for the host's processes sees the node's; the cgroup keeps kubelets of one machine from
@@ -14,9 +15,14 @@ directory=$1 node=$2 cgroup=$3
 hostname "$node"
 # The node's mounts may hide the directories of the binaries.
 mount -t tmpfs tmpfs /run
-mkdir -p /run/lab/debian /run/lab/programs /run/lab/stopped
+mkdir -p /run/lab/debian /run/lab/plugins /run/lab/programs /run/lab/stopped
 mount --bind "$DEBIAN_ROOT" /run/lab/debian
-mount --bind "$PROGRAMS" /run/lab/programs
+mount --bind "$CNI_PLUGINS" /run/lab/plugins
+IFS=: read -r -a programs <<<"$PROGRAMS"
+for program in "${programs[@]}"; do
+  touch "/run/lab/programs/${program##*/}"
+  mount --bind "$program" "/run/lab/programs/${program##*/}"
+done
 touch /run/lab/nodejs
 mount --bind "$NODEJS" /run/lab/nodejs
 # All nodes of a lab share the record of the addresses that multus.ts has given to pods.
@@ -27,7 +33,7 @@ mount --bind "$directory/var-lib" /var/lib
 
 # containerd looks for all CNI plugins in one directory.
 mkdir /run/lab/cni
-ln -s /run/lab/debian/usr/lib/cni/* /var/lib/lab/multus /run/lab/cni
+ln -s /run/lab/plugins/* /var/lib/lab/multus /run/lab/cni
 
 # The cgroup identifies the node's processes.
 join_hierarchies() {
@@ -87,6 +93,8 @@ keep() {
 export PATH=/run/lab/programs:/run/lab/debian/usr/bin:/run/lab/debian/usr/sbin:$PATH
 keep containerd containerd --config /var/lib/lab/containerd.toml &
 keep kube-proxy kube-proxy --config=/var/lib/lab/kube-proxy.yaml &
+read -r -a router_flags <<<"$ROUTER_FLAGS"
+keep kube-router kube-router "${router_flags[@]}" &
 until ctr --address /run/containerd/containerd.sock version >/dev/null 2>&1; do
   sleep 0.1
 done

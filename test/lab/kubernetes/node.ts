@@ -1,9 +1,8 @@
 /**
- * A real node for a control plane of test/lab/kubernetes: kubelet, containerd, CNI and kube-proxy in namespaces of its own
- * (node.sh).
+ * A real node for a control plane of test/lab/kubernetes: kubelet, containerd, CNI, kube-proxy and k3s's controller for
+ * NetworkPolicies, kube-router, in namespaces of its own (node.sh).
  *
- * containerd, runc and the CNI plugins come from Debian's packages, unpacked beside the built programs by build.sh and not
- * installed. There is no registry: images are given as archives, and pods ask for them with IfNotPresent or Never.
+ * There is no registry: images are given as archives, and pods ask for them with IfNotPresent or Never.
  *
  * A node sees this machine's files, but /var/lib and /var/log are its own: they are its disk, a directory here, and stay when
  * it loses power. /run is in memory and does not. Paths are those that every node has: /var/lib/kubelet, /var/log/pods,
@@ -18,13 +17,14 @@ import { Failure } from "../../../src/lib/failure.ts";
 import { collectOutput } from "../command-output.ts";
 import { type LabRecord, removeLeftovers, writeLabRecord } from "../hosts.ts";
 import { findChild } from "../namespace-processes.ts";
-import { addressPlans } from "./addresses.ts";
+import { addressPlans, ipFamilies } from "./addresses.ts";
+import { dnsSettings } from "./cluster-dns.ts";
 import { busyboxImage, copyImageStore } from "./image-store.ts";
 import type { Certificate } from "./certificates.ts";
 import type { ControlPlane } from "./control-plane.ts";
 import { writeKubeconfigFile } from "./control-plane-certificates.ts";
 import type { NodeAddressing } from "./network.ts";
-import { requireDebianRoot, requirePrograms } from "./programs.ts";
+import { nodePrograms, requireCniDirectory, requireDebianRoot, requirePrograms } from "./programs.ts";
 
 export { findDebianRoot } from "./programs.ts";
 
@@ -44,7 +44,7 @@ export type NodeOptions = {
   readonly taints?: readonly object[];
 };
 
-export type NodeDaemon = "containerd" | "kube-proxy" | "kubelet";
+export type NodeDaemon = "containerd" | "kube-proxy" | "kube-router" | "kubelet";
 
 const timeoutMs = 120_000;
 
@@ -90,7 +90,7 @@ export class LabNode {
     const { id, name, addressing, directory } = this.#options;
     assert(this.#running === undefined, `node ${name} has no power`);
     writeClientConfigs(this.#options, await this.#files);
-    const kubelet = present(requirePrograms(["kubelet", "kube-proxy"]).get("kubelet"), "kubelet");
+    const programs = [...requirePrograms(nodePrograms).values()];
     const record = writeLabRecord(id, { namespaces: [addressing.namespace], directories: [], controlGroups: [id] });
     mkdirSync(this.diskPath("/var/log/"), { recursive: true });
     const log = openSync(this.diskPath("/var/log/init.log"), "a");
@@ -107,7 +107,9 @@ export class LabNode {
         env: {
           ...process.env,
           DEBIAN_ROOT: requireDebianRoot(),
-          PROGRAMS: dirname(kubelet),
+          CNI_PLUGINS: requireCniDirectory(),
+          PROGRAMS: programs.join(":"),
+          ROUTER_FLAGS: listRouterArguments(name, "/var/lib/lab/router-kubeconfig").join(" "),
           NODEJS: process.execPath,
           NODE_ADDRESS: addressing.addresses.join(),
         },
@@ -172,10 +174,10 @@ export class LabNode {
     await this.execute(["rm", "-f", `/run/lab/stopped/${name}`]);
   }
 
-  /** Restarts the kubelet and kube-proxy with the control plane's present address. Pods keep running. */
+  /** Restarts the API server's clients with the control plane's present address. Pods keep running. */
   async reconnect(): Promise<void> {
     writeClientConfigs(this.#options, await this.#files);
-    for (const name of ["kubelet", "kube-proxy"] as const) {
+    for (const name of ["kubelet", "kube-proxy", "kube-router"] as const) {
       await this.stopDaemon(name);
       await this.startDaemon(name);
     }
@@ -274,15 +276,16 @@ async function killInit({ init, initPid }: Running): Promise<void> {
   await ended;
 }
 
-type Credentials = { readonly kubelet: Certificate; readonly proxy: Certificate };
+type Credentials = { readonly kubelet: Certificate; readonly proxy: Certificate; readonly router: Certificate };
 
 async function writeFiles({ plane, name, directory, imageStore, id, taints = [] }: NodeOptions): Promise<Credentials> {
   const own = join(directory, "var-lib/lab");
   mkdirSync(join(own, "cni"), { recursive: true, mode: 0o700 });
-  const [, kubelet, proxy, multus] = await Promise.all([
+  const [, kubelet, proxy, router, multus] = await Promise.all([
     imageStore.then((store) => copyImageStore(store, join(directory, "var-lib/containerd"))),
     plane.ca.issue({ name, subject: `/O=system:nodes/CN=system:node:${name}` }),
     plane.ca.issue({ name: `${name}-proxy`, subject: "/CN=system:kube-proxy" }),
+    plane.ca.issue({ name: `${name}-router`, subject: "/O=system:masters/CN=kube-router" }),
     plane.ca.issue({ name: `${name}-multus`, subject: "/O=system:masters/CN=multus" }),
   ]);
   copyFileSync(plane.ca.certPath, join(own, "ca.crt"));
@@ -291,10 +294,10 @@ async function writeFiles({ plane, name, directory, imageStore, id, taints = [] 
   copyFileSync(join(import.meta.dirname, "multus.ts"), join(own, "multus.mts"));
   writeFileSync(join(own, "multus"), multusStarter, { mode: 0o755 });
   writeFileSync(join(own, "resolv.conf"), "nameserver 127.0.0.1\n");
-  writeFileSync(join(own, "containerd.toml"), containerdConfig);
+  writeFileSync(join(own, "containerd.toml"), encodeContainerdConfig(containerdPaths));
   writeFileSync(join(own, "kubelet.yaml"), JSON.stringify({ ...kubeletConfig(id), registerWithTaints: taints }));
   writeFileSync(join(own, "kube-proxy.yaml"), JSON.stringify(proxyConfig(name)));
-  return { kubelet, proxy };
+  return { kubelet, proxy, router };
 }
 
 /** Writes the files that name the API server. */
@@ -303,6 +306,7 @@ function writeClientConfigs({ plane, name, directory, addressing }: NodeOptions,
   const url = plane.urlFor(name);
   writeKubeconfigFile(join(own, "kubeconfig"), name, url, credentials.kubelet);
   writeKubeconfigFile(join(own, "proxy-kubeconfig"), `${name}-proxy`, url, credentials.proxy);
+  writeKubeconfigFile(join(own, "router-kubeconfig"), `${name}-router`, url, credentials.router);
   writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(addressing, url)));
 }
 
@@ -310,22 +314,46 @@ const multusStarter = `#!/bin/sh
 NODE_COMPILE_CACHE=/run/lab/compiled exec /run/lab/nodejs --no-warnings /var/lib/lab/multus.mts
 `;
 
-const containerdConfig = `version = 2
-root = "/var/lib/containerd"
-state = "/run/containerd"
+export type ContainerdPaths = Readonly<Record<"root" | "socket" | "cniPrograms" | "cniConfigs", string>>;
+
+const containerdPaths: ContainerdPaths = {
+  root: "/var/lib/containerd",
+  socket: containerdSocket,
+  cniPrograms: "/run/lab/cni",
+  cniConfigs: "/var/lib/lab/cni",
+};
+
+/** It ends with the table of the runtime, so that callers can append settings. */
+export const encodeContainerdConfig = ({
+  root,
+  socket,
+  cniPrograms,
+  cniConfigs,
+}: ContainerdPaths): string => `version = 3
+root = "${root}"
+state = "${dirname(socket)}"
 [grpc]
-  address = "${containerdSocket}"
-[plugins."io.containerd.grpc.v1.cri"]
-  sandbox_image = "${busyboxImage}"
+  address = "${socket}"
+[plugins."io.containerd.cri.v1.images".pinned_images]
+  sandbox = "${busyboxImage}"
+[plugins."io.containerd.cri.v1.runtime"]
   # Without CAP_SYS_RESOURCE nothing may get a lower score than its parent.
   restrict_oom_score_adj = true
   disable_apparmor = true
-[plugins."io.containerd.grpc.v1.cri".cni]
-  bin_dir = "/run/lab/cni"
-  conf_dir = "/var/lib/lab/cni"
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+[plugins."io.containerd.cri.v1.runtime".cni]
+  bin_dirs = ["${cniPrograms}"]
+  conf_dir = "${cniConfigs}"
+[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
   runtime_type = "io.containerd.runc.v2"
 `;
+
+/** Only the controller for NetworkPolicies, with the settings that k3s gives it (pkg/agent/netpol/netpol.go). */
+export const listRouterArguments = (node: string, kubeconfigPath: string): string[] => [
+  ...["--run-firewall", "--run-router=false", "--run-service-proxy=false", "--strict-external-ip-validation=false"],
+  ...[`--kubeconfig=${kubeconfigPath}`, `--hostname-override=${node}`, "--health-port=0"],
+  `--service-cluster-ip-range=${addressPlans.map(({ serviceRange }) => serviceRange).join()}`,
+  ...["IPv4", "IPv6"].map((family) => `--enable-${family.toLowerCase()}=${String(ipFamilies.includes(family))}`),
+];
 
 export const kubeletConfig = (id: string): object => ({
   apiVersion: "kubelet.config.k8s.io/v1beta1",
@@ -340,6 +368,7 @@ export const kubeletConfig = (id: string): object => ({
   // The host's resource usage must not cause evictions in the lab.
   evictionHard: { "memory.available": "0%", "nodefs.available": "0%", "imagefs.available": "0%" },
   imageGCHighThresholdPercent: 100,
+  ...dnsSettings,
   resolvConf: "/var/lib/lab/resolv.conf",
   volumePluginDir: "/var/lib/kubelet/volume-plugins",
   containerRuntimeEndpoint: `unix://${containerdSocket}`,

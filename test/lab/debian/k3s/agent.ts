@@ -115,7 +115,7 @@ async function startPodNetwork({ address, port }: K3sSettings, ca: LabCa): Promi
   Object.entries(copies).forEach(([path, source]) => cpSync(source, path));
   const starter = `#!/bin/sh\nNODE_COMPILE_CACHE=/run/multus exec /opt/k3s/bin/node --no-warnings ${labPath}/multus.mts\n`;
   writeFile(`${dataPath}/data/cni/multus`, starter, 0o755);
-  runCommand(["sh", "-c", `ln -sf /opt/k3s/debian/usr/lib/cni/* ${dataPath}/data/cni`]);
+  runCommand(["sh", "-c", `ln -sf /opt/k3s/cni/* ${dataPath}/data/cni`]);
 
   const { plugins, ...config } = networkConfig({ podRanges: [podRangeOf(numberOf(address))] }, localUrl);
   const own = { ...plugins[0], mtu: 1450 };

@@ -13,7 +13,7 @@ import {
 } from "../../kubernetes/control-plane-certificates.ts";
 import { killChild } from "../../kubernetes/control-plane-host.ts";
 import { writeBusyboxArchive } from "../../kubernetes/image-store.ts";
-import { requireDebianRoot, requirePrograms } from "../../kubernetes/programs.ts";
+import { nodePrograms, requireCniDirectory, requireDebianRoot, requirePrograms } from "../../kubernetes/programs.ts";
 import type { DebianHost } from "../host.ts";
 import { gatewayAddress } from "../network.ts";
 import { createSite, type Site } from "../site.ts";
@@ -35,12 +35,13 @@ export type K3sSiteOptions = {
 export async function createK3sSite({ hasPods, log }: K3sSiteOptions): Promise<K3sSite> {
   const names = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] as const;
   const programs = [
-    ...requirePrograms([...names, "kubelet", "kube-proxy", "kubectl"]),
+    ...requirePrograms([...names, ...nodePrograms, "kubectl"], "k3s"),
     ["node", process.execPath] as const,
   ];
   const shared = {
     ...Object.fromEntries(programs.map(([name, path]) => [`/opt/k3s/bin/${name}`, realpathSync(path)])),
     "/opt/k3s/debian": requireDebianRoot(),
+    "/opt/k3s/cni": requireCniDirectory(),
     "/opt/k3s/checkout": checkout,
   };
   // containerd's overlay cannot be on the one of the root file system.

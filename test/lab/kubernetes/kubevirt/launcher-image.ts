@@ -35,10 +35,7 @@ const run = promisify(execFile);
 
 export class LauncherImageFailure extends Failure<{ readonly code: "LauncherImageNotBuilt" | "DebianNotUnpacked" }> {}
 
-/**
- * `strict`: QEMU has KubeVirt's file capability, and the pod has the seccomp profile RuntimeDefault, which denies userfaultfd.
- * `permissive`: neither, for releases that cannot protect a VM otherwise.
- */
+/** `strict`: QEMU has KubeVirt's file capability. `permissive`: it has none, for releases that cannot protect a VM otherwise. */
 export type LauncherProfile = "strict" | "permissive";
 
 /** The Debian suite that has each QEMU, and the KubeVirt release that it stands for. KubeVirt 1.8 changed the QEMU version. */
@@ -58,7 +55,6 @@ export const launcherNameOf = (tag: string): string => `docker.io/lab/virt-launc
 export type LauncherImage = {
   /** One for each device layout, `plain` first. */
   readonly tags: readonly string[];
-  readonly profile: LauncherProfile;
   /** The docker-archive. */
   readonly archive: string;
   /** QEMU capabilities for node labels: versioned q35 machine types and fully emulated CPU models. */
@@ -108,7 +104,7 @@ export async function provideLauncherImage(
     writeArchive(directory, images, [{ name: "base.tar", hash: baseHash }, layer]);
   });
   const [machineTypes, cpuModels] = await Promise.all([readMachineTypes(base), readCpuModels(base)]);
-  return { tags, profile, archive, machineTypes, cpuModels };
+  return { tags, archive, machineTypes, cpuModels };
 }
 
 /** This machine's OVMF, by the paths that KubeVirt's image has for it. Without it guests with UEFI do not start. */

@@ -3,6 +3,7 @@
  *
  * Running VMIs are left alone, as without `workloadUpdateMethods`.
  */
+import type { KubeVirt } from "../../../../src/cluster/core/objects/object-views.ts";
 import { present } from "../../../../src/lib/assert.ts";
 import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
@@ -11,7 +12,10 @@ import { type LauncherImage, launcherNameOf } from "./launcher-image.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { outdatedLabel } from "./vmi-status.ts";
 
-export type KubevirtObject = KubeObject & { readonly spec?: { readonly imageTag?: string }; readonly status?: object };
+export type KubevirtObject = KubeObject & {
+  readonly spec?: KubeVirt["spec"] & { readonly imageTag?: string };
+  readonly status?: object;
+};
 
 /** The launcher that new pods get. */
 export type Release = { readonly tag: string; readonly imageName: string; readonly launcher: LauncherImage };

@@ -134,10 +134,10 @@ export class VmiReconciler {
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
       const pluginSockets = await readPluginSockets(cluster, vmi);
-      const { imageName, launcher } = readRelease();
+      const { seccompConfiguration } = caches.kubevirts.list()[0]?.spec?.configuration ?? {};
       const pod = planLauncherPod(vmi, {
-        launcherImage: imageName,
-        hasSeccomp: launcher.profile === "strict",
+        launcherImage: readRelease().imageName,
+        hasSeccomp: seccompConfiguration?.virtualMachineInstanceProfile?.customProfile?.runtimeDefaultProfile === true,
         suffix,
         bindingSidecars,
         pluginSockets,
