@@ -8671,7 +8671,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: "registry.k8s.io/etcd:3.6.5-0"
+          image: "registry.k8s.io/etcd:3.6.18-0"
           imagePullPolicy: IfNotPresent
           command:
             - etcd
@@ -8701,8 +8701,8 @@ spec:
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
-            - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
+            # Members connect from pod IPs, which the certificate cannot list. Only this name works from etcd 3.4 to 3.6.
+            # etcd 3.6 exits if it also gets the name without EXPERIMENTAL_, which 3.7 needs.
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
           ports:
             - { name: clients, containerPort: 2379 }
@@ -8810,7 +8810,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: "registry.k8s.io/etcd:3.6.5-0"
+          image: "registry.k8s.io/etcd:3.6.18-0"
           imagePullPolicy: IfNotPresent
           command:
             - etcd
@@ -8840,8 +8840,8 @@ spec:
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
-            - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
+            # Members connect from pod IPs, which the certificate cannot list. Only this name works from etcd 3.4 to 3.6.
+            # etcd 3.6 exits if it also gets the name without EXPERIMENTAL_, which 3.7 needs.
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
           ports:
             - { name: clients, containerPort: 2379 }
@@ -8949,7 +8949,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: "registry.k8s.io/etcd:3.6.5-0"
+          image: "registry.k8s.io/etcd:3.6.18-0"
           imagePullPolicy: IfNotPresent
           command:
             - etcd
@@ -8979,8 +8979,8 @@ spec:
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
-            - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
+            # Members connect from pod IPs, which the certificate cannot list. Only this name works from etcd 3.4 to 3.6.
+            # etcd 3.6 exits if it also gets the name without EXPERIMENTAL_, which 3.7 needs.
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
           ports:
             - { name: clients, containerPort: 2379 }

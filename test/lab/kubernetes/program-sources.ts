@@ -72,7 +72,9 @@ export const describeEtcd = (image = readEtcdImage()): ProgramSource => ({
 
 function describeHelm(version: string): ProgramSource {
   const module = `helm.sh/helm/v${version.charAt(0)}`;
-  const stamps = { [`${module}/internal/version.version`]: `v${version}` };
+  // The Kubernetes that Helm 3's `template` and `lint` assume. Its Makefile takes that from go.mod.
+  const assumed = ["chartutil", "lint/rules"].map((name) => [`${module}/pkg/${name}.k8sVersionMinor`, "37"] as const);
+  const stamps = { [`${module}/internal/version.version`]: `v${version}`, ...Object.fromEntries(assumed) };
   return { name: "helm", version, go: { packages: listPackages(module, ["cmd/helm"]), stamps } };
 }
 
