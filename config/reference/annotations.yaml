@@ -181,7 +181,7 @@ Managed labels:
       - On the pod of a recovery test. The NetworkPolicy that isolates the test selects it.
     smoke-test:
       - "true"
-      - On the temporary ProtectedVM of `doctor --smoke-test`.
+      - On the temporary ProtectedVM of the smoke test.
     vault-site:
       - SITE
       - On the Secret with a site's credentials for the vault.
@@ -216,6 +216,9 @@ Managed annotations:
     settled-defaults:
       - TEXT
       - On the operator's pods. The chart values whose earlier defaults an upgrade need not retain, one per line.
+    smoke-test-passed:
+      - TIME
+      - On the ConfigMap `twinrun-defaults`. When the smoke test last passed. Until it has, `install` runs it.
     last-restart:
       - TEXT
       - On a ProtectedVM. The last value of `twinrun.dev/restart`, which is ignored if it is set again.

@@ -12,6 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
 import { REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
 import { type Json, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
+import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../src/ui/core/install-proof.ts";
 import { runHelm } from "../chart/chart.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
@@ -25,6 +26,8 @@ const LINKS = ["--links", "198.51.100.0/24,192.0.2.0/24"];
 let plane: ControlPlane;
 let directory: string;
 let nodeWithoutImage: string | undefined;
+/** The workload or Job whose pod does not come up. */
+let stuck: string | undefined;
 
 async function send(method: string, path: string, body?: object): Promise<Json> {
   const type = method === "PATCH" ? "application/merge-patch+json" : "application/json";
@@ -72,7 +75,7 @@ async function addKubeVirt(): Promise<void> {
 
 /** Each node has two networks besides its own. */
 async function reportStatus(): Promise<void> {
-  for (const pod of await list("/api/v1/pods")) {
+  for (const pod of (await list("/api/v1/pods")).filter((each) => nameOf(each).startsWith("twinrun-install-"))) {
     const node = readText(pod, "spec", "nodeName") ?? "";
     const message = ["192.0.2", "198.51.100", "203.0.113"].map((net, port) => `eno${port} ${net}.${node.slice(-1)}/24`);
     const [phase, state] =
@@ -87,7 +90,11 @@ async function reportStatus(): Promise<void> {
     const path = `/apis/apps/v1/namespaces/twinrun/${plural}`;
     for (const workload of await list(path)) {
       const replicas = readPath(workload, "spec", "replicas");
-      const status = replicas === undefined ? { numberReady: 2 } : { replicas, readyReplicas: replicas };
+      const counts =
+        replicas === undefined
+          ? { numberReady: 2 }
+          : { replicas, updatedReplicas: replicas, readyReplicas: nameOf(workload) === stuck ? 0 : replicas };
+      const status = { ...counts, observedGeneration: readPath(workload, "metadata", "generation") };
       await send("PATCH", `${path}/${nameOf(workload)}/status`, { status });
     }
   }
@@ -100,8 +107,27 @@ async function completeJobs(): Promise<void> {
   const time = "2026-01-01T00:00:00Z";
   const status = { startTime: time, completionTime: time, succeeded: 1, conditions };
   for (const job of await list(path)) {
-    await send("PATCH", `${path}/${nameOf(job)}/status`, { status });
+    await (nameOf(job) === stuck
+      ? addPod("Job", job, { state: { waiting: { reason: "ErrImagePull", message: "no such host" } } })
+      : send("PATCH", `${path}/${nameOf(job)}/status`, { status }));
   }
+}
+
+const PODS = "/api/v1/namespaces/twinrun/pods";
+
+/** Creates the owner's pod, unless it exists. */
+async function addPod(kind: string, owner: Json, container: Json): Promise<void> {
+  const name = `${nameOf(owner)}-0`;
+  if ((await list(PODS)).map(nameOf).includes(name)) {
+    return;
+  }
+  const uid = readText(owner, "metadata", "uid");
+  const ownerReferences = [{ apiVersion: kind === "Job" ? "batch/v1" : "apps/v1", kind, name: nameOf(owner), uid }];
+  await send("POST", PODS, {
+    metadata: { name, labels: readPath(owner, "spec", "template", "metadata", "labels"), ownerReferences },
+    spec: { nodeName: "node-1", containers: [{ name: "main", image: "a" }] },
+  });
+  await send("PATCH", `${PODS}/${name}/status`, { status: { containerStatuses: [{ name: "main", ...container }] } });
 }
 
 async function install(args: readonly string[] = [], hasHelm = true) {
@@ -193,12 +219,13 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     expect(await readState()).toEqual(untouched);
   });
 
-  test("installs the values that it prints, and runs doctor", async () => {
-    const { out, errors } = await install([...LINKS, "--yes", ...writeValues("agent: { surge: off }")]);
+  test("installs the values that it prints, and fails without the smoke test's failover", async () => {
+    const { status, out, errors } = await install([...LINKS, "--yes", ...writeValues("agent: { surge: off }")]);
     expect(parse(out)).toMatchObject({ quorum: { store: "etcd" }, agent: { surge: false } });
     expect(readHelm("get", "values", "twinrun")).toEqual(parse(out));
     expect(out).toContain(`# kubectl annotate node node-2 ${REPLICATION_LINKS_ANNOTATION}=link1=198.51.100.2,`);
     expect(errors).toContain("FitNodes");
+    expect({ status, errors }).toMatchObject(ended(1, "Smoke test"));
     expect(await readState()).toEqual({
       gates: ["Snapshot", "Sidecar"],
       links: ["link1=198.51.100.1,link2=192.0.2.1", "link1=198.51.100.2,link2=192.0.2.2"],
@@ -211,7 +238,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     const before = { state: await readState(), values: readHelm("get", "values", "twinrun") as Json };
     await send("POST", "/api/v1/namespaces/twinrun/serviceaccounts", { metadata: { name: "default" } });
     const again = await install([...LINKS, "--timeout", "5m"]);
-    expect(again.errors).toContain("FitNodes");
+    expect(again).toMatchObject(ended(1, "Smoke test"));
     expect(again.errors).toContain("is already installed with these values");
     expect({ state: await readState(), values: parse(again.out) as Json }).toEqual(before);
     expect(readHelm("history", "twinrun")).toHaveLength(1);
@@ -224,6 +251,34 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     expect(await install([...flags, "--dry-run"])).toMatchObject(ended(0, "to the pair store without a witness"));
     expect(await install(flags)).toMatchObject(ended(3, "pass --yes"));
     expect(readHelm("history", "twinrun")).toHaveLength(1);
+  });
+
+  test("quotes the error of a pod that crashes", async () => {
+    stuck = "twinrun-etcd-0";
+    const message = '{"level":"warn","msg":"failed to verify flags","error":"cannot set both"}';
+    const state = { waiting: { reason: "CrashLoopBackOff" } };
+    const set = await send("GET", `/apis/apps/v1/namespaces/twinrun/statefulsets/${stuck}`);
+    await addPod("StatefulSet", set, { restartCount: 4, state, lastState: { terminated: { exitCode: 1, message } } });
+    const { status, errors } = await install(["--timeout", "5s"]);
+    expect(errors).toMatch(/WARN +Pods: Pod twinrun.twinrun-etcd-0-0 on node-1 .*verify flags: cannot set both/);
+    expect(status).not.toBe(0);
+    await send("DELETE", `${PODS}/${stuck}-0?gracePeriodSeconds=0`);
+  });
+
+  test("stops Helm if its hook does not start, and leaves a release that can be changed", async () => {
+    stuck = "twinrun-upgrade";
+    const result = await install(["--timeout", "3s", ...writeValues("agent: { logLevel: warn }")]);
+    stuck = undefined;
+    expect(result).toMatchObject(ended(1, "Pod twinrun/twinrun-upgrade-0 on node-1 cannot start"));
+    expect(readHelm("history", "twinrun")).toMatchObject([{ status: "deployed" }, { status: "failed" }]);
+  });
+
+  test("runs no smoke test once one has passed, also after an upgrade", async () => {
+    const metadata = { annotations: { [PROOF_ANNOTATION]: "2027-01-01T00:00:00Z" } };
+    await send("PATCH", `/api/v1/namespaces/twinrun/configmaps/${PROOF_CONFIG_MAP}`, { metadata });
+    const { errors } = await install(writeValues("agent: { logLevel: error }"));
+    expect(errors).toContain("FitNodes");
+    expect(errors).not.toContain("Smoke test");
   });
 
   test("adds values to the installed ones, but not from a chart with other images", async () => {

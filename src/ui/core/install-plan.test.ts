@@ -82,6 +82,12 @@ describe("an existing installation", () => {
     expect(plan({ ...installed, nodes: [] })).toEqual({ tag: "install", values });
   });
 
+  test("retains an etcd image that the user has chosen", () => {
+    const chosen = { quorum: { etcd: { image: { tag: "3.5.21-0" } } } };
+    const facts = { ...installed, release: { ...release, values: chosen } };
+    expect(plan(facts, { quorum: { etcd: { extraEnv: [] } } })).toMatchObject({ values: chosen });
+  });
+
   test("gets new values on top of its own", () => {
     expect(plan(installed, { agent: { logLevel: "debug", tolerations: null } }, "192.0.2.9:7400")).toHaveProperty(
       "values",

@@ -111,7 +111,7 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
       "one command installs Twinrun with the links and values that the page shows, and can be repeated",
       async () => {
         const [command = ""] = readCommands(3);
-        await runOnServer(command);
+        expect(await runOnServer(`exec 2>&1; ${command}`)).toContain("a test VM has survived a failover");
         const printed = readFileSync(join(directory, "values.yaml"), "utf8");
         const shown = twoServers.nodes.reduce(
           (text, node, index) => {
@@ -187,7 +187,8 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
       async () => {
         const page = readFileSync(join(root, "docs/guides", PAGE), "utf8");
         const [, install = "", invite = ""] = /(kubectl twinrun install --witness .*)\n +(.*)/.exec(page) ?? [];
-        await runOnServer(install.replace("192.0.2.9", new WitnessHost(platform.lab).address));
+        const command = install.replace("192.0.2.9", new WitnessHost(platform.lab).address);
+        expect(await runOnServer(`exec 2>&1; ${command}`)).toContain("No failover has been tested");
         expect(parse(readFileSync(join(directory, "values.yaml"), "utf8"))).toMatchObject({
           quorum: { store: "pair" },
         });

@@ -87,7 +87,12 @@ export type KubeEvent = ObjectHead & {
   readonly type?: string;
   readonly action?: string;
   readonly reportingController?: string;
-  readonly regarding?: { readonly kind?: string; readonly namespace?: string; readonly name?: string };
+  readonly regarding?: {
+    readonly kind?: string;
+    readonly namespace?: string;
+    readonly name?: string;
+    readonly uid?: string;
+  };
   readonly series?: { readonly count?: number; readonly lastObservedTime?: string };
   readonly deprecatedCount?: number;
   readonly deprecatedFirstTimestamp?: string | null;

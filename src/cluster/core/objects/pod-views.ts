@@ -10,9 +10,17 @@ export type Container = {
   readonly command?: readonly string[];
 };
 
+export type ContainerStatusView = ContainerStatus & {
+  readonly ready?: boolean;
+  readonly restartCount?: number;
+  readonly state?: { readonly running?: { readonly startedAt?: string } };
+  readonly lastState?: ContainerStatus["state"];
+};
+
 export type PodView = Omit<ClusterObject, "spec"> & {
   readonly spec?: {
     readonly nodeName?: string;
+    readonly restartPolicy?: string;
     readonly containers?: readonly Container[];
     readonly initContainers?: readonly Container[];
     readonly volumes?: readonly Json[];
@@ -20,12 +28,9 @@ export type PodView = Omit<ClusterObject, "spec"> & {
   readonly status?: {
     readonly phase?: string;
     readonly conditions?: readonly KubeCondition[];
-    readonly initContainerStatuses?: readonly ContainerStatus[];
-    readonly containerStatuses?: readonly {
-      readonly name: string;
-      readonly restartCount?: number;
-      readonly state?: { readonly running?: { readonly startedAt?: string } };
-    }[];
+    readonly message?: string;
+    readonly initContainerStatuses?: readonly ContainerStatusView[];
+    readonly containerStatuses?: readonly ContainerStatusView[];
   };
 };
 
@@ -41,6 +46,12 @@ export type Workload = Omit<ClusterObject, "spec"> & {
     };
   };
   readonly status?: {
+    readonly observedGeneration?: number;
+    readonly conditions?: readonly KubeCondition[];
+    readonly updateRevision?: string;
+    readonly replicas?: number;
+    readonly updatedReplicas?: number;
+    readonly updatedNumberScheduled?: number;
     readonly readyReplicas?: number;
     readonly numberReady?: number;
     readonly desiredNumberScheduled?: number;

@@ -13,6 +13,7 @@ import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers, formatBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
+import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../core/install-proof.ts";
 import type { Finding } from "../../doctor/core/findings.ts";
 import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
 import { run } from "../run.ts";
@@ -42,6 +43,7 @@ beforeEach(() => {
   api.clear();
   api.put(...buildSampleCluster({ nowMs: Date.now() }));
   const containers = [{ name: "operator", args: ["--hook-mode=Sidecar", "--hook-image=hook:1"] }];
+  api.put({ apiVersion: "v1", kind: "ConfigMap", metadata: { namespace: "twinrun", name: PROOF_CONFIG_MAP } });
   changeSample(api, "Deployment", "twinrun-operator", { spec: { template: { spec: { containers } } } });
 });
 afterEach(() => {
@@ -63,6 +65,9 @@ async function doctor(line: string, signal = new AbortController().signal) {
 const SMOKE_TEST = "--smoke-test -n empty --nodes node-b,node-c";
 const findVm = (): FakeObject | undefined =>
   api.objects.find(({ metadata }) => metadata.name.startsWith("smoke-test-"));
+
+const isProven = (): boolean =>
+  api.objects.some((object) => readText(object, "metadata", "annotations", PROOF_ANNOTATION) !== undefined);
 
 function operate(plan: (vm: FakeObject) => Json): void {
   operator = setInterval(() => {
@@ -122,7 +127,26 @@ test("the smoke test passes step by step, and deletes its VM", async () => {
     "Cleanup",
   ];
   expect(steps.map((step) => step.split(":")[0])).toEqual(checks.map((check) => `ok ${check}`));
-  expect([status, findVm()]).toEqual([0, undefined]);
+  expect([status, findVm(), isProven()]).toEqual([0, undefined, true]);
+});
+
+test("the smoke test passes for a user who may not record that", async () => {
+  fakeCluster();
+  api.forbidden.add("configmaps");
+  expect([(await doctor(SMOKE_TEST)).status, isProven()]).toEqual([0, false]);
+});
+
+test.each([
+  [["node-a"], undefined],
+  [["node-a", "node-b", "node-c"], [{ key: "vms", operator: "Exists" }]],
+])("with taints on %j, the smoke test's VM has the tolerations %j", async (nodes, tolerations) => {
+  for (const node of nodes) {
+    changeSample(api, "Node", node, { spec: { taints: [{ key: "vms", effect: "NoSchedule" }] } });
+  }
+  await doctor(`${SMOKE_TEST} --timeout 200ms`);
+  const { body } = api.requests.find(({ method, path }) => method === "POST" && path.includes("protectedvms")) ?? {};
+  const spec = readObject(body, "spec", "virtualMachineTemplate", "spec", "template", "spec");
+  expect([spec["domain"] !== undefined, spec["tolerations"]]).toEqual([true, tolerations]);
 });
 
 test.each([
@@ -132,7 +156,7 @@ test.each([
   fakeCluster(fault);
   const { status, steps } = await doctor(SMOKE_TEST);
   expect(steps).toContainEqual(textWith(message, varying(/(smoke-test-)?\b[\da-f]{8}\b/g)));
-  expect([status, findVm()]).toEqual([1, undefined]);
+  expect([status, findVm(), isProven()]).toEqual([1, undefined, false]);
 });
 
 test("the smoke test fails if KubeVirt does not pause the VM", async () => {
@@ -168,6 +192,35 @@ test("after a failure the launchers' logs are shown before they are deleted", as
   expect((await doctor(SMOKE_TEST)).errors).toMatch(/empty\/launcher.*compute/);
 });
 
+function addPod(namespace: string, labels: Record<string, string>, container: Json): void {
+  const metadata = { namespace, name: "stuck", labels };
+  const pod = { metadata, spec: { nodeName: "node-b" }, status: { phase: "Pending", containerStatuses: [container] } };
+  api.put({ apiVersion: "v1", kind: "Pod", ...pod });
+}
+
+test("the smoke test quotes the error of a launcher that does not start", async () => {
+  const state = { waiting: { reason: "ImagePullBackOff", message: "hook:1 not found" } };
+  addPod("empty", { [GUEST_LABEL]: "smoke" }, { name: "hook", state });
+  operate(() => ({ status: { guest: "smoke" } }));
+  const { status, errors, steps } = await doctor(`${SMOKE_TEST} --timeout 3s`);
+  expect([errors, ...steps].join("\n")).toMatch(/Pod empty\/stuck on node-b cannot start .*: hook:1 not found/);
+  expect([status, findVm()]).toEqual([1, undefined]);
+});
+
+test("a crashing pod is named also to a user who may read neither logs nor events", async () => {
+  const [state, lastState] = [{ waiting: { reason: "CrashLoopBackOff" } }, { terminated: { exitCode: 1 } }];
+  addPod("twinrun", { "app.kubernetes.io/name": "twinrun" }, { name: "etcd", restartCount: 4, state, lastState });
+  api.admit = ({ path }) => (/\/(log|events)\b/.test(path) ? "denied" : undefined);
+  expect((await doctor("-n empty")).findings).toContainEqual({
+    subject: "Pods",
+    level: "warning",
+    check: "Pods",
+    message: expect.stringMatching(/^Pod twinrun\/stuck on node-b fails .*: you may not read its log$/),
+    remedy: "kubectl logs -n twinrun stuck -c etcd --previous",
+  });
+  expect(api.requests.some(({ path }) => /stuck\/log.*previous=true/.test(path))).toBe(true);
+});
+
 test("Ctrl-C deletes the VM, even while it is being created", async () => {
   const interrupt = new AbortController();
   api.admit = ({ method }) => {
@@ -182,7 +235,7 @@ test("Ctrl-C deletes the VM, even while it is being created", async () => {
 });
 
 test.each([
-  ["POST", "Create", /use -n/],
+  ["POST", "Create", /with -n/],
   ["DELETE", "Cleanup", /^kubectl delete protectedvm -n empty smoke-test-/],
 ])("a denied %s is a failure with its fix", async (denied, check, remedy) => {
   api.admit = ({ method }) => (method === denied ? "denied" : undefined);

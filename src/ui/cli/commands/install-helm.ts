@@ -25,8 +25,10 @@ function runHelm(
   // These variables would direct Helm to another cluster than the one that was checked.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HELM_KUBE")));
   return new Promise((resolve, reject) => {
-    const options = { env, signal, maxBuffer: OUTPUT_BYTES_MAX };
+    signal.throwIfAborted();
+    const options = { env, maxBuffer: OUTPUT_BYTES_MAX };
     const child = execFile("helm", [...args, ...flags], options, (error, stdout, stderr) => {
+      signal.removeEventListener("abort", cancel);
       if (error === null) {
         resolve(stdout);
       } else if (error.code === "ENOENT") {
@@ -35,6 +37,10 @@ function runHelm(
         reject(new CliFailure("Failed", `helm ${args[0] ?? ""} failed: ${stderr.trim() || error.message}`));
       }
     });
+    // The option `signal` would close Helm's output. Helm would die of that before it marks the release as failed, and a pending
+    // release refuses every later command.
+    const cancel = (): void => void child.kill();
+    signal.addEventListener("abort", cancel);
     // If Helm exits without reading, the callback reports why.
     child.stdin?.on("error", () => undefined).end(values && JSON.stringify(values));
   });

@@ -1,11 +1,13 @@
 /** Reads the addresses of nodes with one short-lived pod each, which also proves that they can get Twinrun's image. */
 import { randomUUID } from "node:crypto";
+import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import type { InterfaceAddress } from "../../core/install-links.ts";
 import { waitUntil } from "../shell/follow.ts";
+import { PodWatch } from "../shell/pod-watch.ts";
 import { kinds, listObjects, type Session } from "../shell/session.ts";
 
 const LABEL = "app.kubernetes.io/instance";
@@ -55,13 +57,16 @@ export async function readNodeAddresses(
   const id = `twinrun-install-${randomUUID().slice(0, 8)}`;
   const probes = nodes.map((node, index) => encodeProbe(request, id, index, node));
   const found = new Map<string, readonly InterfaceAddress[]>();
+  const watch = new PodWatch(session, "Nothing has been changed. Fix the cause, and repeat the command.");
   const poll = async () => {
-    for (const pod of await listObjects(session, kinds.pod, { namespace, labelSelector: `${LABEL}=${id}` })) {
+    const pods = await listObjects<PodView>(session, kinds.pod, { namespace, labelSelector: `${LABEL}=${id}` });
+    for (const pod of pods) {
       const addresses = readResult(pod);
       if (addresses !== undefined) {
         found.set(readText(pod, "spec", "nodeName") ?? "", addresses);
       }
     }
+    await watch.check({ namespace, pods, controllers: [] });
     const pending = nodes.filter((node) => !found.has(node));
     return { tag: pending.length === 0 ? "done" : "waiting", message: `checking ${pending.join(", ")}` } as const;
   };
@@ -69,7 +74,7 @@ export async function readNodeAddresses(
     for (const probe of probes) {
       await cluster.create(probe, call).catch(explainPodSecurity(namespace));
     }
-    await waitUntil(session, { timeoutHint: "check that these nodes can start pods", poll });
+    await watch.explain(waitUntil(session, { timeoutHint: "check that these nodes can start pods", poll }));
     return found;
   } finally {
     const remove = ({ metadata: { name } }: KubeObject): Promise<void> =>

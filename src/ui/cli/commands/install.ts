@@ -1,15 +1,14 @@
-/** `install`: reads the cluster, prints the planned values, installs the chart with Helm, and runs doctor. */
+/** `install`: reads the cluster, prints the planned values, installs the chart with Helm, and runs doctor and the smoke test. */
 import { existsSync } from "node:fs";
 import { REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
 import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
 import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.ts";
-import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { isJson, isSameJson, type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
-import type { KubeObject } from "../../../platform/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../../platform/kube/kube-object.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { parseYamlDocuments } from "../../../platform/kube/yaml-documents.ts";
 import { readConfigText } from "../../../platform/linux/config-text.ts";
@@ -23,13 +22,14 @@ import {
   mergeValues,
   planInstall,
 } from "../../core/install-plan.ts";
+import { formatProofResult, hasUserVms, planProof, PROOF_CONFIG_MAP } from "../../core/install-proof.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import { isDefaultStorageClass } from "../../doctor/core/guest-checks.ts";
 import { readClusterFacts, TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";
 import { confirm } from "../shell/confirm.ts";
-import { waitUntil } from "../shell/follow.ts";
-import { findObject, kinds, listObjects, type Session, type Command } from "../shell/session.ts";
-import { applyChart, readInstalledRelease, renderAgentPod } from "./install-helm.ts";
+import { findObject, kinds, listObjects, type Session, type Command, tryLookup } from "../shell/session.ts";
+import { applyChartAndWatchHook, waitForPairing, waitForWorkloads } from "./install-wait.ts";
+import { readInstalledRelease, renderAgentPod } from "./install-helm.ts";
 import { readNodeAddresses } from "./install-probe.ts";
 import { runDoctor } from "./doctor.ts";
 import { pickFlags, SHARED_FLAGS } from "../shell/command.ts";
@@ -59,10 +59,13 @@ export const INSTALL_COMMAND: Command = {
   usage: "",
   arguments: { min: 0, max: 0 },
   flags: FLAGS,
-  waits: { isDefault: true, until: "the pods are ready", timeoutMs: 600_000 },
+  waits: { isDefault: true, until: "the pods are ready, or a step of the smoke test is done", timeoutMs: 600_000 },
   details: [
     "Installs the chart that comes with this plugin, and runs doctor. It needs Helm and administrator access. The values go " +
       "to standard output, so that you can keep them in Git, and everything else to standard error.",
+    "Until a smoke test has passed, the command ends with one in the current namespace, and fails if that fails. It omits " +
+      "the test, and reports that, if there are protected VMs, or a witness or external quorum must join first. If a pod does " +
+      "not come up, the command quotes its last error within two minutes.",
     "A new installation gets etcd on three or more nodes; two nodes need --witness. A short-lived pod reads each node's " +
       "addresses, also with --dry-run. If the nodes share one network besides their own, both become replication links. " +
       "Nodes that are annotated with links retain them.",
@@ -84,11 +87,6 @@ type Links = ReadonlyMap<string, string>;
 
 const readDeclaredLinks = ({ metadata }: Node): string | undefined =>
   metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
-
-const readWitnessServer = (values: Json | undefined): string | undefined =>
-  readText(values, "quorum", "witness", "kind") === "quorum"
-    ? readText(values, "quorum", "witness", "endpoint")
-    : undefined;
 
 async function runInstall(session: Session<typeof FLAGS>): Promise<number> {
   const { terminal, invocation } = session;
@@ -112,17 +110,25 @@ async function runInstall(session: Session<typeof FLAGS>): Promise<number> {
   }
   await enableGate(session, facts.kubevirt, plan.gate);
   await install(session, facts, plan, links);
-  await waitForWorkloads(session);
+  return verifyInstallation(session, facts.release?.values, plan.values);
+}
+
+async function verifyInstallation(session: Session, installed: Json | undefined, values: Json): Promise<number> {
+  const { terminal, systemNamespace: namespace } = session;
+  const listVms = (): Promise<readonly KubeObject[]> => listObjects(session, kinds.protectedVm);
+  // The CRDs of a new installation may not be served yet.
+  await waitForWorkloads(session, hasUserVms(valueOr(await tryLookup(listVms()), [])));
+  const record = await findObject(session, { kind: kindOf("v1", "ConfigMap"), namespace, name: PROOF_CONFIG_MAP });
+  const { runsSmokeTest, pendingCheck, notices } = planProof({ record, vms: await listVms(), installed, values });
+  if (runsSmokeTest && readText(values, "quorum", "store") === "pair") {
+    await waitForPairing(session);
+  }
   const log = (lines: readonly string[]): void => lines.forEach((line) => terminal.log(line));
-  // Only an installation can invite its witness, so that check cannot pass yet.
-  const awaitsWitness = ![undefined, readWitnessServer(facts.release?.values)].includes(readWitnessServer(plan.values));
   const status = await runDoctor(
     { ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } },
-    { pendingCheck: awaitsWitness ? "QuorumStore" : undefined },
+    { pendingCheck, smokeTest: runsSmokeTest ? { placement: undefined, network: undefined } : undefined },
   );
-  if (awaitsWitness) {
-    terminal.log("The witness must join next: kubectl twinrun invite witness NAME. Then run kubectl twinrun doctor.");
-  }
+  log(runsSmokeTest ? formatProofResult(status === 0, values) : notices);
   return status;
 }
 
@@ -277,7 +283,7 @@ async function install(session: Session, facts: Facts, { values }: InstallPlan, 
     await cluster.patch({ kind: kinds.node, name }, { metadata: { annotations } }, call);
   }
   terminal.showProgress(`installing Twinrun ${ownVersion} in the namespace ${systemNamespace}`);
-  terminal.log(await applyChart(session, values));
+  terminal.log(await applyChartAndWatchHook(session, values));
 }
 
 /** The charts of a bundle and of each registry have their own default images, which no value of the release records. */
@@ -296,26 +302,4 @@ async function assertSameImages(session: Session, { release, operators, kubernet
       `this plugin's chart would replace the image ${installed} with ${own ?? ""}: ${remedy}`,
     );
   }
-}
-
-const isReady = ({ kind, spec, status }: Workload): boolean =>
-  kind === "DaemonSet"
-    ? (status?.numberReady ?? 0) >= Math.max(1, status?.desiredNumberScheduled ?? 0)
-    : (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1);
-
-async function waitForWorkloads(session: Session): Promise<void> {
-  const { systemNamespace: namespace } = session;
-  const poll = async () => {
-    const lists = await Promise.all(
-      [kinds.deployment, kinds.daemonSet, kinds.statefulSet].map((kind) =>
-        listObjects<Workload>(session, kind, { namespace, labelSelector: TWINRUN_SELECTOR }),
-      ),
-    );
-    const names = lists.flat().flatMap((workload) => (isReady(workload) ? [] : [workload.metadata.name]));
-    return { tag: names.length === 0 ? "done" : "waiting", message: `waiting for ${names.join(", ")}` } as const;
-  };
-  await waitUntil(session, {
-    timeoutHint: `see kubectl get pods --namespace ${namespace}, and repeat the command`,
-    poll,
-  });
 }

@@ -1,16 +1,21 @@
 /** Steps of the smoke test. They use the same requests as `verify`, `failover`, `pause`, `resume` and `serial`. */
 import { randomUUID } from "node:crypto";
+import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
+import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { Failure } from "../../../lib/failure.ts";
+import { valueOr } from "../../../lib/known.ts";
 import { offerFailover } from "../../core/confirmations.ts";
 import { offerPower, type PowerAction } from "../../core/power-changes.ts";
 import { decideVerification, encodeVerify, hasDiffered } from "../../core/verify-request.ts";
 import type { Finding } from "../../doctor/core/findings.ts";
 import { TOKEN_LENGTH, type GuestTokens, parseTokens, TOKEN_QUERY } from "../../doctor/core/smoke-test-guest.ts";
+import type { PodScope } from "../../doctor/pod-facts.ts";
 import { type VmWaitOptions, waitForVm, waitUntil, unlessDeleted } from "../shell/follow.ts";
 import { type GuestConsoleTarget, connectGuest, CONSOLE_CONNECT_TIMEOUTS_MS } from "../shell/guest-connection.ts";
-import { kinds, readVm, type Session, CLI_FIELD_MANAGER } from "../shell/session.ts";
+import { PodWatch } from "../shell/pod-watch.ts";
+import { kinds, listObjects, readVm, type Session, tryLookup, CLI_FIELD_MANAGER } from "../shell/session.ts";
 import { decideReady } from "./protection-wait.ts";
 import { submitRequest } from "./submit-change.ts";
 import type { WebSocket } from "ws";
@@ -74,11 +79,24 @@ function planTokenSteps(session: Session, target: GuestConsoleTarget): Record<"w
 }
 
 async function waitUntilProtected(session: Session, vm: VmName): Promise<Outcome> {
-  const decide: VmWaitOptions["decide"] = (current) => {
+  const watch = new PodWatch(session, "The test VM does not start.");
+  const decide: VmWaitOptions["decide"] = async (current) => {
     const step = decideReady(current);
+    if (step.tag === "waiting" && current?.status?.guest !== undefined) {
+      await watch.check(await readLaunchers(session, vm.namespace, current.status.guest));
+    }
     return step.tag === "done" && current !== undefined ? { ...step, message: describeReplicas(current) } : step;
   };
-  return passed(await waitForVm(session, { ...vm, timeoutHint: TIMEOUT_HINT, decide }));
+  return passed(await watch.explain(waitForVm(session, { ...vm, timeoutHint: TIMEOUT_HINT, decide })));
+}
+
+async function readLaunchers(session: Session, namespace: string, guest: string): Promise<PodScope> {
+  const scope = { namespace, labelSelector: `${GUEST_LABEL}=${guest}` };
+  const [pods, vmis] = await Promise.all([
+    tryLookup(listObjects<PodView>(session, kinds.pod, scope)),
+    tryLookup(listObjects(session, kinds.vmi, scope)),
+  ]);
+  return { namespace, pods: valueOr(pods, []), controllers: valueOr(vmis, []) };
 }
 
 const describeReplicas = ({ status }: ProtectedVmView): string =>

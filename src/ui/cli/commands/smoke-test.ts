@@ -1,15 +1,22 @@
-/** `doctor --smoke-test`: creates a temporary ProtectedVM, runs the steps on it, and deletes it whatever happens. */
+/** The smoke test: creates a temporary ProtectedVM, runs the steps on it, and deletes it whatever happens. */
 import { randomUUID } from "node:crypto";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 import { Failure, messageOf } from "../../../lib/failure.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
+import { kindOf } from "../../../platform/kube/kube-object.ts";
+import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../core/install-proof.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import type { ClusterFacts } from "../../doctor/core/facts.ts";
 import { failure, type Finding, type FindingGroup, hasFailure, ok, formatFinding } from "../../doctor/core/findings.ts";
 import { checkGuest } from "../../doctor/core/guest-checks.ts";
-import { encodeSmokeTestVm, type SmokeTestSettings } from "../../doctor/core/smoke-test-vm.ts";
+import { listEligibleNodes } from "../../doctor/core/node-checks.ts";
+import {
+  encodeSmokeTestVm,
+  listSmokeTestTolerations,
+  type SmokeTestSettings,
+} from "../../doctor/core/smoke-test-vm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
 import { readLauncherLogs } from "../../doctor/launcher-logs.ts";
 import { readGuestFacts } from "../../doctor/read-facts.ts";
@@ -74,12 +81,23 @@ export async function runSmokeTest(
   process.once("SIGTERM", terminate).once("SIGHUP", terminate);
   try {
     const interruptible = withSignal(session, AbortSignal.any([session.signal, terminated.signal]));
-    const findings = await testVm(interruptible, facts, { ...vm, ...flags, hookImage, hookMode });
+    const tolerations = listSmokeTestTolerations(listEligibleNodes(facts));
+    const findings = await testVm(interruptible, facts, { ...vm, ...flags, tolerations, hookImage, hookMode });
     session.signal.throwIfAborted();
+    if (!hasFailure([group(...findings)])) {
+      await recordProof(session);
+    }
     return group(...findings);
   } finally {
     process.off("SIGTERM", terminate).off("SIGHUP", terminate);
   }
+}
+
+/** A tenant may not write the record. Without it, the next `install` repeats the test. */
+async function recordProof({ cluster, call, systemNamespace: namespace }: Session): Promise<void> {
+  const ref = { kind: kindOf("v1", "ConfigMap"), namespace, name: PROOF_CONFIG_MAP };
+  const metadata = { annotations: { [PROOF_ANNOTATION]: new Date().toISOString() } };
+  await tryLookup(cluster.patch(ref, { metadata }, { ...call, fieldManager: CLI_FIELD_MANAGER }));
 }
 
 const withSignal = (session: Session, signal: AbortSignal): Session => ({
@@ -99,7 +117,11 @@ async function testVm(session: Session, facts: ClusterFacts, settings: SmokeTest
     await cluster.create(encodeSmokeTestVm(settings), { ...uninterruptible.call, fieldManager: CLI_FIELD_MANAGER });
   } catch (error) {
     const mayExist = hasKubeCode(error, "Unreachable", "TimedOut", "ServerTrouble");
-    const failed = failure("Create", messageOf(error), "use -n with a namespace in which you may create ProtectedVMs");
+    const failed = failure(
+      "Create",
+      messageOf(error),
+      "run kubectl twinrun doctor --smoke-test with -n and a namespace in which you may create ProtectedVMs",
+    );
     return mayExist ? [failed, await removeVm(uninterruptible, vm)] : [failed];
   }
   const findings: Finding[] = [];

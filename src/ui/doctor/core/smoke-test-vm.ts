@@ -1,11 +1,13 @@
 /** The ProtectedVM of the smoke test. It has KubeVirt's default devices, and no volume that could outlive it. */
 import { API_VERSION } from "../../../api/custom-resource.ts";
-import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { Node, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import { POD_NETWORK } from "../../../api/hardware-limits.ts";
 import { encodeNic } from "../../../cluster/core/objects/vm-hardware.ts";
 import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-blockers.ts";
 import { ALLOW_DELETE_LABEL } from "../../../api/unprotect-options.ts";
+
+export const SMOKE_TEST_LABEL = "twinrun.dev/smoke-test";
 
 export type SmokeTestSettings = {
   readonly namespace: string;
@@ -16,10 +18,20 @@ export type SmokeTestSettings = {
   readonly placement: Json | undefined;
   /** A NetworkAttachmentDefinition. Default: the pod network. */
   readonly network: string | undefined;
+  readonly tolerations?: readonly Json[];
 };
 
+/** The VM stays off dedicated nodes, unless it would then not have two. `nodes` are those that can host a replica. */
+export function listSmokeTestTolerations(nodes: readonly Node[]): readonly Json[] {
+  const keys = nodes.map(({ spec }) =>
+    (spec?.taints ?? []).flatMap(({ key, effect }) => (effect === "PreferNoSchedule" ? [] : [key])),
+  );
+  const hasEnough = keys.filter(({ length }) => length === 0).length >= 2;
+  return hasEnough ? [] : [...new Set(keys.flat())].map((key) => ({ key, operator: "Exists" }));
+}
+
 export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { readonly spec: Json } {
-  const { namespace, name, hookImage, hookMode, network: networkName = POD_NETWORK } = settings;
+  const { namespace, name, hookImage, hookMode, tolerations = [], network: networkName = POD_NETWORK } = settings;
   const { nic, network } = encodeNic("default", networkName, {});
   // In this mode the hook gets into the pod only through a bridge interface.
   const interfaces = [hookMode === "NetworkBinding" ? { name: "default", bridge: {} } : nic];
@@ -28,6 +40,7 @@ export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { r
   const consent = isPodBridge ? { annotations: { [ALLOW_NETWORK_LOSS_ANNOTATION]: "true" } } : {};
   const spec = {
     terminationGracePeriodSeconds: 0,
+    ...(tolerations.length > 0 && { tolerations }),
     networks: [network],
     volumes: [{ name: "system", containerDisk: { image: hookImage } }],
     domain: {
@@ -41,7 +54,7 @@ export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { r
     metadata: {
       namespace,
       name,
-      labels: { "twinrun.dev/smoke-test": "true", [ALLOW_DELETE_LABEL]: "true" },
+      labels: { [SMOKE_TEST_LABEL]: "true", [ALLOW_DELETE_LABEL]: "true" },
       ...consent,
     },
     spec: {
