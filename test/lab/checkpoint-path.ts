@@ -5,7 +5,7 @@ import type { Cluster } from "./cluster.ts";
 
 type Report = GuestStatus["report"] | undefined;
 
-export const findCheckpointFallback = (report: Report): string | undefined =>
+const findCheckpointFallback = (report: Report): string | undefined =>
   report?.trackersPassedOver?.find((reason) => reason.startsWith("fast checkpoints:"));
 
 /** Only checkpoints that the shim has encoded have the phase `resume`. Throws if the engine has given up on them. */

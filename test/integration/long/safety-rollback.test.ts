@@ -7,7 +7,7 @@ import { listEarlierReleases } from "../../../config/release/tags.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readProcText } from "../../../src/platform/linux/linux-process.ts";
 import type { AvailabilityMode } from "../../../src/replication/core/messages.ts";
-import { findCheckpointFallback, waitForShimCheckpoints } from "../../lab/checkpoint-path.ts";
+import { waitForShimCheckpoints } from "../../lab/checkpoint-path.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { queryGuest, sendGuestCommand } from "../../lab/guest-commands.ts";
@@ -25,7 +25,6 @@ import { writeNumber } from "../numbered-writes.ts";
 const MIB = 2 ** 20;
 const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").name;
 const LAST_WITHOUT_CHANGE_RECORDS = "0.2.0";
-const LAST_WITHOUT_SHIM_CHECKPOINTS = "0.3.0";
 
 /** `install` selects the release of the agents, and of the shims of the QEMUs, that start from then on. */
 type Hosts = Scenario & { readonly install: (release: InstalledRelease) => void };
@@ -92,7 +91,7 @@ async function expectProtectedBy(
 ): Promise<void> {
   const { lab, cluster, guest } = hosts;
   await waitUntilOn(hosts, primary);
-  const { sides, report } = await cluster.readGuest(guest.name);
+  const { sides } = await cluster.readGuest(guest.name);
   for (const host of pairHosts) {
     await expectRelease(hosts, host, programs[host].engine);
     const maps = readProcText(`/proc/${present(sides[host]?.qemu, "a QEMU").pid}/maps`) ?? "";
@@ -103,9 +102,7 @@ async function expectProtectedBy(
   if (cluster.modeOf(guest.name) === "HighAvailability") {
     return expectReplicatedWrite(hosts, otherHost(primary));
   }
-  if (programs[primary] === UPGRADED && PREVIOUS_RELEASE === LAST_WITHOUT_SHIM_CHECKPOINTS) {
-    expect(findCheckpointFallback(report)).toContain("shim of another release");
-  } else if (programs[primary].engine === "current") {
+  if (programs[primary].engine === "current") {
     await waitForShimCheckpoints(cluster, guest.name, waitTimeoutMs);
   }
   expect((await compareMemory(cluster, guest.name)).differing).toEqual([]);
@@ -230,7 +227,7 @@ test(
 );
 
 test(
-  "in HighAvailability the engines and shims of both releases replicate in both roles, with durable commits on in this one",
+  "in HighAvailability the engines and shims of both releases replicate in both roles",
   () => withHosts(PREVIOUS_RELEASE, "earlier", upgradeRunningVm, "HighAvailability"),
   6 * waitTimeoutMs,
 );

@@ -2,8 +2,6 @@
 import { expect, test } from "@jest/globals";
 import { statSync, truncateSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { listEarlierReleases } from "../../../config/release/tags.ts";
-import { present } from "../../../src/lib/assert.ts";
 import { waitForShimCheckpoints } from "../../lab/checkpoint-path.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { queryGuest } from "../../lab/guest-commands.ts";
@@ -37,11 +35,11 @@ test(
 );
 
 test(
-  "a switchover from a QEMU with the last release's shim retains the settings, and so does the next failover",
+  "a switchover from a QEMU with the shim of 0.4.0, which saves no cache settings, retains the settings, and so does the next failover",
   () =>
     withCacheHardware((hardware) =>
       withLab({}, async (lab) => {
-        buildEarlierRelease(lab, present(listEarlierReleases().at(-1), "a release").name);
+        buildEarlierRelease(lab, "0.4.0");
         const sourceTree = installOnHosts(lab, "earlier");
         const guest = placeGuest(lab, { name: "guest", kind: "busybox", index: 0, ...hardware }, "a");
         const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });

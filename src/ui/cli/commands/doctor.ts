@@ -30,7 +30,6 @@ export const DOCTOR_COMMAND: Command = {
   details: [
     "Changes nothing, except with --smoke-test. Without -n and NAME it checks the protected VMs of all namespaces. In a group where " +
       "something is wrong, the table omits passed checks; -o wide shows every check.",
-    "The notes RollbackBlocked list what to do before a rollback to the previous release.",
     "--smoke-test creates a VM of 64 MiB in the namespace, and deletes it also after a failure or Ctrl-C. --nodes, " +
       "--selector and --network apply to this VM (default: any two nodes, the pod network), and --timeout to each step.",
   ],
