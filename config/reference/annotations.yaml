@@ -172,7 +172,7 @@ Managed labels:
       - On the launcher pod of a VM that was created from a template. Services select the primary by it.
     hook:
       - plugin
-      - On a VMI that gets its hook through KubeVirt's Plugin API.
+      - On a VMI that an earlier release started with `hook.mode=Plugin`. New replicas do not inherit it.
     changing:
       - TEXT
       - On a VirtualMachine whose protection an older console ended for a hardware change.

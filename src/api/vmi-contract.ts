@@ -33,9 +33,6 @@ export const vmiAnnotations = {
 /** Label with the guest's name, on every object that the operator creates for it. */
 export const GUEST_LABEL = "twinrun.dev/guest";
 
-/** The label of an instance that gets its hook by KubeVirt's Plugin; the chart's Plugin and admission policy select by it. */
-export const HOOK_LABEL = "twinrun.dev/hook";
-
 /** The label of a trial VMI, which is no replica: the uid of the standby whose successor it stands for. */
 export const TRIAL_LABEL = "twinrun.dev/trial";
 

@@ -7,7 +7,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { callHook, callPlugin } from "../../test/fixtures/cluster/hook-client.ts";
+import { callHook } from "../../test/fixtures/cluster/hook-client.ts";
 import { aVmi } from "../../test/fixtures/cluster/hooked-vmi.ts";
 import { describeRunningMachine } from "../api/running-machine.ts";
 import { present } from "../lib/assert.ts";
@@ -118,42 +118,22 @@ describe("calls from virt-launcher", () => {
     expect(await ended).toEqual([0, null]);
     expect(existsSync(socketPath)).toBe(false);
   });
-});
 
-describe("as a Plugin of KubeVirt", () => {
-  test("it makes the same edit and the same refusals, and exits on SIGTERM", async () => {
-    const { child, directory } = await startHook(["--plugin"]);
-    const socketPath = join(directory, "hook.sock");
-    const mutate = (vmi: string, type?: string): ReturnType<typeof callPlugin> =>
-      callPlugin(socketPath, String(domainXML), vmi, type);
-    for (const startedAs of ["primary", "standby"]) {
-      expect(String((await mutate(aVmi({ startedAs }))).message["domain"])).toBe(
-        golden(`kubevirt.${startedAs}.xml`).replaceAll("kubevirt-hooks/hook-sidecar-0", "kubevirt-plugin/twinrun"),
-      );
-    }
-    expect(existsSync(join(directory, "lib/twinrun-shim.so"))).toBe(true);
+  test("OnDefineDomain pins the running machine, and refuses another one, a live migration and a missing VMI", async () => {
+    const { socketPath } = await startHook();
+    const define = (vmi: string, xml = domainXML): ReturnType<typeof callHook> =>
+      callHook(socketPath, "v1alpha3.Callbacks", "OnDefineDomain", { domainXML: xml, vmi: Buffer.from(vmi) });
     const runningMachine = describeRunningMachine(golden("running.xml"));
-    const { message } = await callPlugin(socketPath, golden("second.xml"), aVmi({ runningMachine }));
-    expect(String(message["domain"])).toContain("machine='pc-q35-9.2'");
+    const { message } = await define(aVmi({ runningMachine }), Buffer.from(golden("second.xml")));
+    expect(String(message["domainXML"])).toContain("machine='pc-q35-9.2'");
 
     const refusal = (status: number, text: string): Record<string, unknown> => ({
       status,
       says: expect.stringContaining(text),
     });
-    expect(await mutate(aVmi({ runningMachine }))).toMatchObject(refusal(9, "MachineDiffers"));
-    expect(await mutate(aVmi({ migrationState: {} }))).toMatchObject(refusal(9, "cannot be live-migrated"));
-    expect(await mutate("")).toMatchObject(refusal(3, "vmi is missing"));
-    expect(await mutate(aVmi(), "other")).toMatchObject(refusal(3, "domain_type is not libvirt"));
-
-    const ended = once(child, "exit");
-    child.kill("SIGTERM");
-    expect(await ended).toEqual([0, null]);
-  });
-
-  test("it takes no version of hook sidecars", async () => {
-    const { child, output } = spawnHook(["--plugin", "--version", "v1alpha3"]);
-    expect(await once(child, "close")).toEqual([2, null]);
-    expect(output()).toMatch(/^.*--(plugin.*--version|version.*--plugin)/);
+    expect(await define(aVmi({ runningMachine }))).toMatchObject(refusal(9, "MachineDiffers"));
+    expect(await define(aVmi({ migrationState: {} }))).toMatchObject(refusal(9, "cannot be live-migrated"));
+    expect(await define("")).toMatchObject(refusal(3, "vmi is missing"));
   });
 });
 

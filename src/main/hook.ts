@@ -17,8 +17,7 @@
  *   as above,   a hundred calls of 1 MB                         40 MB at most; killed without the limits on the heap
  *
  * The same image serves as a hook sidecar (annotation hooks.kubevirt.io/hookSidecars of the VMI, KubeVirt's feature gate
- * Sidecar) and as the sidecarImage of a network binding plugin, which needs no gate and gets no arguments. With --plugin it
- * is the container of a Plugin of KubeVirt, which the chart puts into the pod (charts/twinrun/templates/hook-plugin.yaml).
+ * Sidecar) and as the sidecarImage of a network binding plugin, which needs no gate and gets no arguments.
  *
  * Exits with status 0 when virt-launcher calls Shutdown, and on SIGTERM and SIGINT. Exit status 2: invalid flags; 1: it
  * cannot serve (no shim, no directory for the socket), with a message that says what to do.
@@ -29,14 +28,14 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../lib/failure.ts";
 import { HOOK_PROGRAM, parseHookFlags } from "../cluster/hook/hook-flags.ts";
-import { listHookMethods, listPluginMethods } from "../cluster/hook/hook-service.ts";
-import { planHookSocket, PLUGIN_SOCKET } from "../cluster/hook/hook-socket.ts";
+import { listHookMethods } from "../cluster/hook/hook-service.ts";
+import { planHookSocket } from "../cluster/hook/hook-socket.ts";
 import { GrpcServer } from "../cluster/hook/grpc-server.ts";
-import { deliverShim, locateShim, locateStartScript, PLUGIN_SHIM_PATH } from "../cluster/hook/shim-delivery.ts";
+import { deliverShim, locateShim, locateStartScript } from "../cluster/hook/shim-delivery.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 
-const { isPlugin, versions, socketDirectory, shim } = parseFlagsOrExit(HOOK_PROGRAM, parseHookFlags);
+const { versions, socketDirectory, shim } = parseFlagsOrExit(HOOK_PROGRAM, parseHookFlags);
 const log = createLog({ level: "info", role: "hook", synchronous: true });
 
 async function serve(): Promise<void> {
@@ -51,24 +50,20 @@ async function serve(): Promise<void> {
     );
   }
   const containerName = process.env["CONTAINER_NAME"];
-  const { name, opensAfterMs } = isPlugin ? PLUGIN_SOCKET : planHookSocket(containerName);
+  const { name, opensAfterMs } = planHookSocket(containerName);
   const socketPath = join(socketDirectory, name);
   await rm(socketPath, { force: true });
   await sleep(opensAfterMs);
-  const shimPath = isPlugin ? PLUGIN_SHIM_PATH : locateShim(containerName);
+  const shimPath = locateShim(containerName);
   let shutDown = (): void => undefined;
   const shutdownRequested = new Promise<void>((resolve) => {
     shutDown = resolve;
   });
   const emulatorPath = isExecutable ? locateStartScript(shimPath) : undefined;
   const options = { versions, shimPath, emulatorPath, log, onShutdown: shutDown };
-  const server = await GrpcServer.open(
-    socketPath,
-    isPlugin ? listPluginMethods(options) : listHookMethods(options),
-    log,
-  );
+  const server = await GrpcServer.open(socketPath, listHookMethods(options), log);
   process.on("SIGTERM", shutDown).on("SIGINT", shutDown);
-  log.info({ socketPath, shimPath, ...(isPlugin ? { isPlugin } : { versions }) }, "hook listening");
+  log.info({ socketPath, shimPath, versions }, "hook listening");
   await shutdownRequested;
   await server.close();
   log.info({}, "hook stopped");

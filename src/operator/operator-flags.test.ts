@@ -58,7 +58,7 @@ describe("the operator's flags", () => {
   test.each([
     { args: ["--identity=a", "--hook-image=i"], message: "--namespace" },
     { args: [...baseline, "--max-replicas-per-node=many"], message: "--max-replicas-per-node" },
-    { args: [...baseline, "--hook-mode=Webhook"], message: "Sidecar, NetworkBinding, Plugin" },
+    { args: [...baseline, "--hook-mode=Webhook"], message: "Sidecar, NetworkBinding" },
     { args: [...baseline, "--ports=9-1"], message: "LOW-HIGH" },
     { args: [...baseline, "--metrics=9443"], message: "HOST:PORT" },
     { args: [...baseline, "--quorum=q"], message: "HOST:PORT" },

@@ -732,7 +732,6 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await patch({ annotations: { "twinrun.dev/guest": "other" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/guest": null } }), byPolicy("guest-marks"));
       expectRefused(await patch({ labels: null }), byPolicy("guest-marks"));
-      expectRefused(await patch({ labels: { "twinrun.dev/hook": "plugin" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/running-machine": "{}" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/tsc-frequency": "1000" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/cpu": "EPYC" } }), byPolicy("guest-marks"));

@@ -17,18 +17,12 @@ const listNames = (objects: readonly ChartObject[]): string[] =>
   objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`).sort();
 
 const renderAll = (values: Json = {}): readonly ChartObject[] =>
-  renderChart(
-    { ...optionalParts, hook: { mode: "Plugin" }, guests: { namespace: "twinrun-guests" }, ...values },
-    "--api-versions=plugin.kubevirt.io/v1alpha1/Plugin",
-    "--api-versions=admissionregistration.k8s.io/v1/MutatingAdmissionPolicy",
-  );
+  renderChart({ ...optionalParts, guests: { namespace: "twinrun-guests" }, ...values });
 
 describeWith(["helm"], import.meta.filename)("GitOps tools", () => {
   test("retain whatever Helm retains", () => {
     const retained = renderAll().filter(isRetainedByHelm);
-    expect(new Set(retained.map(({ kind }) => kind))).toEqual(
-      new Set(["CustomResourceDefinition", "Namespace", "Plugin"]),
-    );
+    expect(new Set(retained.map(({ kind }) => kind))).toEqual(new Set(["CustomResourceDefinition", "Namespace"]));
     expect(listNames(retained.filter((object) => !isExempt(object)))).toEqual([]);
   });
 

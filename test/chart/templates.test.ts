@@ -87,7 +87,6 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     ["agents without any quorum", { quorum: { install: false } }, "/quorum/externalEndpoints"],
     ["an unknown Pod Security Standard", { guests: { podSecurity: "open" } }, "/guests/podSecurity"],
     ["a relative directory", { agent: { stateDirectory: "var" } }, "/agent/stateDirectory"],
-    ["an unknown hook mode", { hook: { mode: "Webhook" } }, "/hook/mode"],
     ["a duration without its unit", { certManager: { duration: "10" } }, "/certManager/duration"],
     ["an unknown log level", { agent: { logLevel: "loud" } }, "/agent/logLevel"],
     ["a time without its unit", { vault: { lockedFor: "10" } }, "/vault/lockedFor"],
@@ -630,20 +629,11 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     });
   });
 
-  test("the Plugin outlives the chart and its mode, so that instances that were started with it are never live-migrated", () => {
-    const kinds = ["plugin.kubevirt.io/v1alpha1/Plugin", "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy"];
-    const objects = renderChart({ hook: { mode: "Plugin" } }, ...kinds.flatMap((kind) => ["--api-versions", kind]));
-    expect(ofKind(objects, "Plugin")).toMatchObject([
-      {
-        metadata: {
-          annotations: {
-            "helm.sh/resource-policy": "keep",
-            "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
-          },
-        },
-        spec: { failureStrategy: "Fail" },
-      },
-    ]);
+  test.each(["Plugin", "sidecar"])("refuses the hook mode %s by its name, and lists the valid ones", (mode) => {
+    expect(templateChart({ hook: { mode } })).toMatchObject({
+      status: 1,
+      stderr: expect.stringMatching(`hook.mode is ${mode}, .*set it to Sidecar or NetworkBinding`),
+    });
   });
 
   describe("CRDs", () => {

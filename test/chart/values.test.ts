@@ -19,13 +19,8 @@ import {
 import { defaultsPath, generateDefaults, generateSchema, schemaPath } from "./generated-values.ts";
 import { podValues, renderWith, zoneAffinity } from "./value-cases.ts";
 
-const allParts = { ...optionalParts, certManager: { enabled: true }, hook: { mode: "Plugin" } };
-const allApis = [
-  "monitoring.coreos.com/v1",
-  "security.openshift.io/v1",
-  "plugin.kubevirt.io/v1alpha1/Plugin",
-  "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy",
-].map((api) => `--api-versions=${api}`);
+const allParts = { ...optionalParts, certManager: { enabled: true } };
+const allApis = ["monitoring.coreos.com/v1", "security.openshift.io/v1"].map((api) => `--api-versions=${api}`);
 
 describeWith(["helm"], import.meta.filename)("the chart", () => {
   test("has current generated files (make generate)", () => {

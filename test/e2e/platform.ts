@@ -55,8 +55,6 @@ export type PlatformOptions = {
   readonly launcherProfile?: LauncherProfile;
   /** The nodes also get the launcher with QEMU 7.2; see {@link Platform.setKubevirtRelease}. */
   readonly hasOlderLauncher?: true;
-  /** The cluster has what hook.mode=Plugin needs. */
-  readonly hasPlugins?: true;
   /** The API groups whose requests the API server records. */
   readonly auditedGroups?: readonly string[];
   readonly log: (line: string) => void;
@@ -113,7 +111,6 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
   const lab = await startLab({
     ...options.topology,
     images,
-    hasMutatingPolicies: options.hasPlugins,
     auditedGroups,
     log,
   });
@@ -133,7 +130,7 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
       namespace: releases.length === 0 ? kubevirtNamespace : "kubevirt",
       address: lab.network.machineAddress,
       images: disks,
-      featureGates: listFeatureGates(options),
+      featureGates: ["Sidecar"],
       log,
     });
     await platform.install(options);
@@ -148,9 +145,6 @@ async function provideLaunchers({ log, launcherProfile, hasOlderLauncher }: Plat
   const current = await provideLauncherImage(log, launcherProfile);
   return hasOlderLauncher === true ? [current, await provideLauncherImage(log, launcherProfile, "7.2")] : [current];
 }
-
-const listFeatureGates = ({ hasPlugins }: PlatformOptions): readonly string[] =>
-  hasPlugins === undefined ? ["Sidecar"] : ["Sidecar", "Plugins"];
 
 /** Twinrun on a cluster, as the API server shows it. */
 export class Installation {

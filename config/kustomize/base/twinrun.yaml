@@ -9568,10 +9568,9 @@ spec:
       message: "label twinrun.dev/guest is reserved for Twinrun: create a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
-        variables.after.?labels[?'twinrun.dev/hook'].orValue('') == variables.before.?labels[?'twinrun.dev/hook'].orValue('')
-        && variables.after.?annotations[?'twinrun.dev/running-machine'].orValue('')
+        variables.after.?annotations[?'twinrun.dev/running-machine'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/running-machine'].orValue('')
-      message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are reserved for Twinrun: create a ProtectedVM instead"
+      message: "annotation twinrun.dev/running-machine is reserved for Twinrun: create a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
         variables.after.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')

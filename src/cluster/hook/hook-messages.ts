@@ -10,9 +10,6 @@
  *     PreCloudInitIsoParams { bytes cloudInitNoCloudSource = 1; bytes vmi = 2; bytes cloudInitData = 3; }
  *     PreCloudInitIsoResult { bytes cloudInitNoCloudSource = 1; bytes cloudInitData = 3; }
  *     ShutdownParams        {}                                            ShutdownResult        {}
- *   package kubevirt.hooks.plugins.v1alpha1                     service DomainHookService
- *     MutateDomainRequest   { string domain_type = 1; bytes domain = 2; bytes vmi = 3; SidecarContext sidecar_context = 4; }
- *     MutateDomainResponse  { bytes domain = 1; }
  */
 import { Failure } from "../../lib/failure.ts";
 import { decodeProtobuf, encodeBytesField, encodeIntegerField } from "../../platform/net/protobuf.ts";
@@ -23,8 +20,8 @@ export type InfoResult = {
   readonly hookPoints: readonly HookPoint[];
   readonly versions: readonly string[];
 };
-/** The request common to both kinds of hook. `vmi` is JSON. */
-export type DomainRequest = { readonly domainXml: string; readonly vmi: string };
+/** `vmi` is JSON. */
+type DomainRequest = { readonly domainXml: string; readonly vmi: string };
 
 export class HookMessageFailure extends Failure<{ readonly code: "MessageMalformed"; readonly message: string }> {}
 
@@ -36,7 +33,6 @@ export function encodeInfoResult({ name, hookPoints, versions }: InfoResult): Bu
   ]);
 }
 
-/** OnDefineDomainResult and MutateDomainResponse are encoded alike. */
 export function encodeDomainResponse(domainXml: string): Buffer {
   return encodeBytesField(1, domainXml);
 }
@@ -45,15 +41,6 @@ export function encodeDomainResponse(domainXml: string): Buffer {
 export function decodeOnDefineDomainParams(bytes: Buffer): DomainRequest {
   const readText = decodeStrings(bytes, "OnDefineDomainParams");
   return { domainXml: readText(1, "domainXML"), vmi: readText(2, "vmi") };
-}
-
-/** Throws a {@link HookMessageFailure}. The context is not read: the VMI also shows a migration. */
-export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
-  const readText = decodeStrings(bytes, "MutateDomainRequest");
-  if (readText(1, "domain_type") !== "libvirt") {
-    throw malformed("MutateDomainRequest", "domain_type is not libvirt, and Twinrun works with no other hypervisor");
-  }
-  return { domainXml: readText(2, "domain"), vmi: readText(3, "vmi") };
 }
 
 /** Returns the reader of a message's string fields, all of which are required. */

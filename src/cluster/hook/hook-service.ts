@@ -2,17 +2,13 @@
  * The hook's gRPC methods. virt-launcher polls Info until the sidecar responds. It calls OnDefineDomain before defining
  * the domain, again on every retry, and on a live migration target, where only success or failure matters. It calls
  * Shutdown after QEMU exits; the sidecar must then exit too, or the pod never terminates.
- *
- * A KubeVirt Plugin receives only MutateDomain, at the same points as OnDefineDomain, and is stopped by the kubelet.
  */
 import { Failure } from "../../lib/failure.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { planDomainEdit, DomainFailure } from "./domain-edit.ts";
 import { GrpcFailure, type GrpcMethod, type GrpcMethods, type GrpcStatus } from "./grpc-server.ts";
 import {
-  decodeMutateDomainRequest,
   decodeOnDefineDomainParams,
-  type DomainRequest,
   encodeInfoResult,
   encodeDomainResponse,
   HookMessageFailure,
@@ -52,7 +48,7 @@ export function listHookMethods(options: HookOptions): GrpcMethods {
       return new Uint8Array();
     };
     return [
-      [`${service}/OnDefineDomain`, (request) => editDomain(() => decodeOnDefineDomainParams(request), options)],
+      [`${service}/OnDefineDomain`, (request) => editDomain(request, options)],
       [`${service}/PreCloudInitIso`, refuseHookPoint],
       ...(version === "v1alpha3" ? [[`${service}/Shutdown`, shutdown] satisfies [string, GrpcMethod]] : []),
     ];
@@ -63,16 +59,9 @@ export function listHookMethods(options: HookOptions): GrpcMethods {
   ]);
 }
 
-type EditOptions = Pick<HookOptions, "shimPath" | "emulatorPath" | "log">;
-
-export function listPluginMethods(options: EditOptions): GrpcMethods {
-  const mutateDomain: GrpcMethod = (request) => editDomain(() => decodeMutateDomainRequest(request), options);
-  return new Map([["/kubevirt.hooks.plugins.v1alpha1.DomainHookService/MutateDomain", mutateDomain]]);
-}
-
-function editDomain(decode: () => DomainRequest, { shimPath, emulatorPath, log }: EditOptions): Uint8Array {
+function editDomain(request: Buffer, { shimPath, emulatorPath, log }: HookOptions): Uint8Array {
   try {
-    const { domainXml, vmi } = decode();
+    const { domainXml, vmi } = decodeOnDefineDomainParams(request);
     const hooked = parseVmi(vmi);
     const edited = planDomainEdit(domainXml, { ...hooked, shimPath, emulatorPath });
     const { runningMachine, cpu, ...instance } = hooked;

@@ -12,10 +12,6 @@ export type HookSocket = { readonly name: string; readonly opensAfterMs: number 
 
 /** virt-launcher's directory for hook sidecar sockets. */
 export const SIDECARS_DIRECTORY = "/var/run/kubevirt-hooks";
-/** The directory shared by virt-launcher and the Plugin. KubeVirt requires it to be named after the Plugin. */
-export const PLUGIN_DIRECTORY = "/var/run/kubevirt-plugin/twinrun";
-/** The socket that the chart's Plugin names. Plugins are called after all sidecars, so it need not wait for any. */
-export const PLUGIN_SOCKET: HookSocket = { name: "hook.sock", opensAfterMs: 0 };
 
 /** The other hooks get enough time to start an interpreter on a busy node. */
 const OTHERS_START_MS = 3_000;

@@ -7,14 +7,11 @@
  */
 import { access, chmod, constants, copyFile, mkdir, rename } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { PLUGIN_DIRECTORY, SIDECARS_DIRECTORY } from "./hook-socket.ts";
+import { SIDECARS_DIRECTORY } from "./hook-socket.ts";
 
 const SUBDIRECTORY = "lib";
 const FILE = "twinrun-shim.so";
 const START_SCRIPT = "start-qemu.sh";
-
-/** The path for LD_PRELOAD where the hook is a Plugin of KubeVirt. */
-export const PLUGIN_SHIM_PATH = join(PLUGIN_DIRECTORY, SUBDIRECTORY, FILE);
 
 /** Returns whether the files can be executed there, which they cannot on a file system that is mounted noexec. */
 export async function deliverShim(shim: string, socketDirectory: string): Promise<boolean> {
@@ -40,7 +37,7 @@ async function installFile(source: string, target: string): Promise<void> {
 /** The path for the domain's emulator. */
 export const locateStartScript = (shimPath: string): string => join(dirname(shimPath), START_SCRIPT);
 
-/** The path for LD_PRELOAD where the hook is a sidecar. */
+/** The path for LD_PRELOAD. */
 export function locateShim(containerName: string | undefined): string {
   return join(SIDECARS_DIRECTORY, containerName ?? "", SUBDIRECTORY, FILE);
 }

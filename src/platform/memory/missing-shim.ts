@@ -4,7 +4,7 @@ import { readEnvironment, readProcText } from "../linux/linux-process.ts";
 
 const AT_SECURE = 23n;
 /** In /proc/PID/mountinfo: the volumes of a launcher pod that hold the shim and the copy of QEMU. */
-const NOEXEC_VOLUME = /^(\S+ ){4}\S*\/kubevirt-(hooks|plugin|private) \S*\bnoexec\b/m;
+const NOEXEC_VOLUME = /^(\S+ ){4}\S*\/kubevirt-(hooks|private) \S*\bnoexec\b/m;
 
 export function explainMissingShim(pid: number): string {
   const variables = new Set(readEnvironment(pid)?.map((entry) => entry.split("=")[0]));

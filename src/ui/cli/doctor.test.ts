@@ -255,25 +255,6 @@ describe("of the cluster", () => {
       remedy: /1[.]5/,
     },
     {
-      when: "KubeVirt's Plugin without its gate",
-      facts: instead("operator", { args: ["--hook-mode=Plugin"] }),
-      level: "failure",
-      check: "HookAdmission",
-      message: "Plugins",
-      remedy: /featureGates.*Plugins/,
-    },
-    {
-      when: "KubeVirt's Plugin before there was one",
-      facts: {
-        ...kubevirt({ developerConfiguration: { featureGates: ["Plugins"] } }, "v1.8.4"),
-        ...instead("operator", { args: ["--hook-mode=Plugin"] }),
-      },
-      level: "failure",
-      check: "HookAdmission",
-      message: "v1.8.4",
-      remedy: /1[.]9/,
-    },
-    {
       when: "a node without agent",
       facts: instead("agent", { kind: "DaemonSet", status: { numberReady: 2, desiredNumberScheduled: 3 } }),
       level: "warning",

@@ -148,7 +148,6 @@ describe("an existing installation", () => {
 describe("KubeVirt's feature gate", () => {
   test.each([
     ["Sidecar", "Sidecar"],
-    ["Plugin", "Plugins"],
     ["NetworkBinding", undefined],
   ])("for the hook mode %s is %s", (mode, gate) => {
     expect(plan({ kubevirt: buildKubeVirt({}) }, { hook: { mode } })).toHaveProperty("gate", gate);

@@ -29,8 +29,6 @@ export type ComponentOptions = {
    * to `localhost`.
    */
   readonly findsServicesByName?: boolean;
-  /** Enables MutatingAdmissionPolicies, which are off by default in this version. */
-  readonly hasMutatingPolicies?: boolean | undefined;
   /** The API server records the requests to these API groups; see `ControlPlane.auditLogPath`. */
   readonly auditedGroups?: readonly string[] | undefined;
   /** The API server accepts the ID tokens of this provider; a user's name is the token's subject. */
@@ -242,7 +240,7 @@ export class ControlPlaneHost {
   }
 
   #listApiServerArguments(): string[] {
-    const { directory, address, port, findsServicesByName = false, oidc, hasMutatingPolicies = false } = this.#settings;
+    const { directory, address, port, findsServicesByName = false, oidc } = this.#settings;
     const { server, certificates } = this.#settings;
     return [
       `--etcd-servers=unix://${join(directory, storeSocket)}`,
@@ -251,9 +249,6 @@ export class ControlPlaneHost {
       ...(address.startsWith("127.") ? ["--endpoint-reconciler-type=none"] : []),
       ...listAccessArguments(server, certificates),
       ...this.#writeAuditPolicy(),
-      ...(hasMutatingPolicies
-        ? ["--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"]
-        : []),
       // Webhooks and aggregated API servers are reached at their endpoints: there is no kube-proxy beside the API server.
       `--enable-aggregator-routing=${String(!findsServicesByName)}`,
       ...(oidc === undefined

@@ -39,7 +39,6 @@ export type KubernetesLabOptions = {
   /** Directory for the nodes' disks (several GiB). */
   readonly diskBase?: string;
   readonly auditedGroups?: readonly string[] | undefined;
-  readonly hasMutatingPolicies?: boolean | undefined;
   readonly log?: (line: string) => void;
 };
 
@@ -72,7 +71,6 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
       ...(hosts.length > 0 && { balanced: { hosts, serverAddresses } }),
       with: ["kube-controller-manager", "kube-scheduler"],
       auditedGroups: options.auditedGroups,
-      hasMutatingPolicies: options.hasMutatingPolicies,
     });
     log("the control plane is ready");
     lab = new KubernetesLab({ record, directory, network, plane, nodes, imageStore });

@@ -139,7 +139,7 @@ describe("the replica template", () => {
     ]);
   });
 
-  const modes = ["Sidecar", "NetworkBinding", "Plugin"] as const;
+  const modes = ["Sidecar", "NetworkBinding"] as const;
   test.each(modes)("[hook-mode-changed] a VM adopted in another mode has the hook of %s, and only that", (mode) => {
     const encode = (given: typeof source, mode: (typeof modes)[number]): ReturnType<typeof encodeInstance> =>
       encodeInstance(buildTemplate({ source: given, hook: { image: "twinrun/hook", mode } }), first);
@@ -148,11 +148,9 @@ describe("the replica template", () => {
     }
   });
 
-  test("with KubeVirt's Plugin the hook is selected by a label, and the interfaces stay as they are", () => {
-    const vmi = encodeVmi(buildTemplate({ hook: { image: "twinrun/hook", mode: "Plugin" } }), first);
-    expect(vmi.metadata.labels).toHaveProperty(["twinrun.dev/hook"]);
-    expect(vmi.metadata.annotations).not.toHaveProperty(["hooks.kubevirt.io/hookSidecars"]);
-    expect(readObjects(vmi.spec, "domain", "devices", "interfaces")[0]).toHaveProperty("bridge");
+  test("a VM that 0.5.0 adopted with hook.mode=Plugin loses the label that selects the Plugin", () => {
+    const stored = { ...source, labels: { ...source.labels, "twinrun.dev/hook": "plugin" } };
+    expect(encodeVmi(buildTemplate({ source: stored }), first)).toEqual(encodeVmi(buildTemplate({ source }), first));
   });
 
   test("[legacy-uuid] an adopted guest keeps the UUID that KubeVirt derives from its name, and has no serial number if it had none", () => {

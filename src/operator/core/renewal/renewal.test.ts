@@ -6,7 +6,7 @@ import { findOutdatedPart } from "./successor-trial.ts";
 test.each([
   { hookMode: "Sidecar", created: "hook:2", part: undefined },
   { hookMode: "Sidecar", created: "hook:1", part: "hook" },
-  { hookMode: "Plugin", created: undefined, part: "hook" },
+  { hookMode: "Sidecar", created: undefined, part: "hook" },
   { hookMode: "NetworkBinding", created: "hook:1", part: undefined },
   { hookMode: "NetworkBinding", created: "hook:0", part: "hook" },
 ])("with hook:2 installed and hook:1 in KubeVirt's binding: %j", ({ hookMode, created, part }) => {

@@ -27,7 +27,7 @@ const template: ReplicaTemplate = {
   source: { labels: { app: "web" }, annotations: {}, spec, dataVolumeTemplates: [], virtualMachine: undefined },
   identity,
   machine: { type: "pc-q35-rhel9.6.0", cpuModel: "Haswell" },
-  hook: { image: "twinrun/hook", mode: "Plugin" },
+  hook: { image: "twinrun/hook", mode: "Sidecar" },
 };
 const options: ReplicaOptions = {
   vmi: { namespace: "twinrun-guests", name: "web-bbbbbb" },
@@ -65,7 +65,6 @@ test("a trial has nothing that belongs to the VM, and reserves little", () => {
   });
   expect(trial.metadata.labels).toEqual({
     "twinrun.dev/guest": identity.guest,
-    "twinrun.dev/hook": "plugin",
     "twinrun.dev/trial": "standby-uid",
   });
 });

@@ -251,7 +251,7 @@ test.each(["--nodes a,b", "--smoke-test --nodes a", "--smoke-test --network a,b"
   },
 );
 
-test.each(["Sidecar", "NetworkBinding", "Plugin"])("the operator accepts the VM with hook.mode %s", (hookMode) => {
+test.each(["Sidecar", "NetworkBinding"])("the operator accepts the VM with hook.mode %s", (hookMode) => {
   const { spec } = encodeSmokeTestVm({
     namespace: "a",
     name: "b",

@@ -71,12 +71,9 @@ export async function readInstalledRelease(session: Session): Promise<InstalledR
   return { version, isDeployed: latest.status === "deployed", values: isJson(values) ? values : {} };
 }
 
-/** With hook.mode=Plugin the chart asks for these, and the installation checks that the cluster has them. */
-const OPTIONAL_APIS = "plugin.kubevirt.io/v1alpha1/Plugin,admissionregistration.k8s.io/v1/MutatingAdmissionPolicy";
-
 /** Returns the agents' pod spec. Helm renders the whole chart for it, so invalid values fail before anything has changed. */
 export async function renderAgentPod(session: Session, values: Json, kubernetesVersion: string): Promise<Json> {
-  const flags = [`--kube-version=${kubernetesVersion}`, `--api-versions=${OPTIONAL_APIS}`];
+  const flags = [`--kube-version=${kubernetesVersion}`];
   const args = ["template", HELM_RELEASE, CHART, "--show-only=templates/agent/daemonset.yaml", ...flags];
   const text = await runHelm(session, args, values);
   return readObject(parse(text), "spec", "template", "spec");

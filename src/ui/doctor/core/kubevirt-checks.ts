@@ -53,9 +53,6 @@ function checkVersion(kubevirt: KubeVirt): Finding {
 /** Checks how the hook gets access to a guest's domain, which the chart's value hook.mode decides. */
 export function checkHook(kubevirt: KubeVirt, workloads: readonly Workload[]): Finding {
   const [mode] = listFlagValues(workloads, "operator", "hook-mode");
-  if (mode === "Plugin") {
-    return checkPlugin(kubevirt);
-  }
   const hasBinding = kubevirt.spec?.configuration?.network?.binding?.["twinrun"] !== undefined;
   if (mode === "NetworkBinding" || (mode === undefined && hasBinding)) {
     return hasBinding ? checkBindingGate(kubevirt) : adviseBinding(kubevirt, workloads);
@@ -70,21 +67,6 @@ function checkSidecarGate(kubevirt: KubeVirt): Finding {
         "HookAdmission",
         "KubeVirt does not allow hook sidecars: the feature gate Sidecar is off",
         `${adviseGate(kubevirt, "Sidecar")}; or set hook.mode to NetworkBinding in the chart's values, which needs no gate`,
-      );
-}
-
-function checkPlugin(kubevirt: KubeVirt): Finding {
-  const otherwise = "or set hook.mode to Sidecar or NetworkBinding in the chart's values";
-  if (isOlder(versionOf(kubevirt), 1, 9)) {
-    const message = `hook.mode is Plugin, and KubeVirt ${versionOf(kubevirt)} has no plugins`;
-    return failure("HookAdmission", message, `upgrade KubeVirt to 1.9 or later; ${otherwise}`);
-  }
-  return hasFeatureGate(kubevirt, "Plugins")
-    ? ok("HookAdmission", "the feature gate Plugins is on")
-    : failure(
-        "HookAdmission",
-        "hook.mode is Plugin, and the feature gate Plugins is off: the pods of protected VMs are refused",
-        `${adviseGate(kubevirt, "Plugins")}; ${otherwise}`,
       );
 }
 

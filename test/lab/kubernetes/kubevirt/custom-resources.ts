@@ -59,7 +59,6 @@ export const customResourceDefinitions: readonly object[] = [
       { kind: `VirtualMachineCluster${name}`, plural: `virtualmachinecluster${name.toLowerCase()}s`, scope: "Cluster" },
     ]),
   ),
-  ...defineResources("plugin.kubevirt.io", ["v1alpha1"], [{ kind: "Plugin", plural: "plugins", scope: "Cluster" }]),
   ...defineResources(
     "cdi.kubevirt.io",
     ["v1beta1"],

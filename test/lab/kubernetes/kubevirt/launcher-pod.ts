@@ -33,8 +33,6 @@ export type PodOptions = {
   readonly suffix: string;
   /** Sidecars of network bindings, by the binding's name; they come after those of the annotation. */
   readonly bindingSidecars: ReadonlyMap<string, string>;
-  /** Plugin sockets that the launcher calls; undefined without the Plugins feature gate. */
-  readonly pluginSockets?: readonly string[] | undefined;
   /** The claim for the TPM and the UEFI variables, if they are persistent. */
   readonly stateClaim?: string | undefined;
   /** Claims by VMI volume name. */
@@ -103,14 +101,10 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
         ...planContainerDisks(vmi, isGuaranteed(resources)),
       ],
       containers: [
-        withPlugins(planCompute(vmi, options, { sidecarCount: sidecars.length, resources }), options),
+        planCompute(vmi, options, { sidecarCount: sidecars.length, resources }),
         ...sidecars.map((sidecar, index) => planSidecar(sidecar, index, isGuaranteed(resources))),
       ],
-      volumes: [
-        ...planVolumes(vmi),
-        ...planStateVolumes(options.stateClaim),
-        ...(options.pluginSockets === undefined ? [] : [{ name: pluginMount.name, emptyDir: {} }]),
-      ],
+      volumes: [...planVolumes(vmi), ...planStateVolumes(options.stateClaim)],
     },
   };
 }
@@ -118,20 +112,6 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
 function encodeNetworks(vmi: Vmi): object {
   const selections = listNetworkSelections(vmi);
   return selections.length === 0 ? {} : { "k8s.v1.cni.cncf.io/networks": JSON.stringify(selections) };
-}
-
-const pluginMount: Mount = { name: "kubevirt-plugin-sockets", mountPath: "/var/run/kubevirt-plugin" };
-
-/** KubeVirt passes Plugins to the launcher with each sync; the lab passes them once, as arguments. */
-function withPlugins(compute: object, { pluginSockets }: PodOptions): object {
-  const { args, volumeMounts } = compute as { readonly args: string[]; readonly volumeMounts: Mount[] };
-  return pluginSockets === undefined
-    ? compute
-    : {
-        ...compute,
-        args: [...args, ...pluginSockets.flatMap((path) => ["--plugin-socket", path])],
-        volumeMounts: [...volumeMounts, pluginMount],
-      };
 }
 
 function listSidecars({ metadata, spec }: Vmi, bindings: PodOptions["bindingSidecars"]): HookSidecar[] {

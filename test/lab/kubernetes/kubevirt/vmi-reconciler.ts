@@ -9,7 +9,6 @@ import { planLauncherPod, unpausedGate } from "./launcher-pod.ts";
 import { type LauncherCommand, LauncherLink } from "./launcher-link.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { prepareNode } from "./node-setup.ts";
-import { readPluginSockets } from "./plugins.ts";
 import type { LauncherProcess } from "./pod-processes.ts";
 import type { Release } from "./release-reconciler.ts";
 import { findLowestFrequency, isHintMissing } from "./topology-hints.ts";
@@ -133,14 +132,12 @@ export class VmiReconciler {
       const bindingSidecars = await this.#readBindingSidecars();
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
-      const pluginSockets = await readPluginSockets(cluster, vmi);
       const { seccompConfiguration } = caches.kubevirts.list()[0]?.spec?.configuration ?? {};
       const pod = planLauncherPod(vmi, {
         launcherImage: readRelease().imageName,
         hasSeccomp: seccompConfiguration?.virtualMachineInstanceProfile?.customProfile?.runtimeDefaultProfile === true,
         suffix,
         bindingSidecars,
-        pluginSockets,
         claims,
         stateClaim,
       });

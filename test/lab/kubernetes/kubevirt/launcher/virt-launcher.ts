@@ -2,7 +2,6 @@
  * The lab's virt-launcher: starts one libvirt domain when it receives its VMI, and exits with that domain.
  *
  * usage: node virt-launcher.ts --name NAME --namespace NAMESPACE --uid UID --hook-sidecars COUNT [--qemu-timeout SECONDS]
- *                              [--plugin-socket PATH]...
  *
  * The lab's controller, acting as virt-handler, uses HTTP instead of KubeVirt's gRPC:
  *
@@ -29,7 +28,6 @@ import { serveCommands } from "./command-service.ts";
 import { defineDomain, deviceLayouts, layoutVariable } from "./device-layout.ts";
 import { HookSidecars } from "./hook-sidecars.ts";
 import { readDomainState, readFreezeStatus, runVirsh, startLibvirt, watchDomainEvents } from "./libvirt.ts";
-import { mutateDomain } from "./plugin-hooks.ts";
 import { writeVolumeFiles } from "./volume-files.ts";
 
 const flags = parseArgs({
@@ -38,7 +36,6 @@ const flags = parseArgs({
     namespace: { type: "string", default: "" },
     uid: { type: "string", default: "" },
     "hook-sidecars": { type: "string", default: "0" },
-    "plugin-socket": { type: "string", multiple: true, default: [] },
     "qemu-timeout": { type: "string", default: "240" },
   },
 }).values;
@@ -222,7 +219,6 @@ class Launcher {
     if (isCalledAgain(vmi)) {
       xml = await this.#hooks.onDefineDomain(xml, body);
     }
-    xml = await mutateDomain(flags["plugin-socket"], xml, body);
     const path = `${podPaths.private}/${domainNameOf(vmi)}.xml`;
     writeFileSync(path, xml);
     await runVirsh("define", path);
