@@ -100,6 +100,12 @@ describe("a guest that is refused, or protected with limitations", () => {
       field: "spec.utilityVolumes[0]",
       code: "ObjectIsOfTheNamespace",
     },
+    {
+      when: "a declared claim for the firmware's state",
+      spec: { domain: {}, virtualMachineState: { source: { name: "state" } } },
+      field: "spec.virtualMachineState",
+      code: "ObjectIsOfTheNamespace",
+    },
     { when: "a GPU", spec: withDevices({ gpus: [{}] }), field: `${devices}.gpus`, code: "DeviceIsOfTheHost" },
     {
       when: "a device of the host",

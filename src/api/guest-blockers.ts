@@ -69,6 +69,7 @@ export function listGuestBlockers(vmiSpec: Json): readonly GuestBlocker[] {
     ...listInterfaceBlockers(spec, listAt(vmiSpec, "networks").length === 0),
     ...listDiskBlockers(spec),
     ...listNamespaceBlockers(spec),
+    ...(isSet(vmiSpec["virtualMachineState"]) ? [declaredState] : []),
     ...listProbeBlockers(spec),
   ];
 }
@@ -345,6 +346,15 @@ const NAMESPACED_REFERENCES: readonly { readonly list: string; readonly kind?: s
   { list: "utilityVolumes", what: "a PersistentVolumeClaim" },
   { list: "resourceClaims", what: "a ResourceClaim" },
 ];
+
+/** An alpha field of KubeVirt 1.10. Both replicas could get the same claim for their TPM and UEFI variables. */
+const declaredState: GuestBlocker = {
+  code: "ObjectIsOfTheNamespace",
+  severity: "refused",
+  field: "spec.virtualMachineState",
+  message: "virtualMachineState declares a PersistentVolumeClaim, which Twinrun does not replicate",
+  remedy: "use persistent: true in the TPM and EFI settings instead, which starts with an empty state",
+};
 
 function listNamespaceBlockers(spec: Json): readonly GuestBlocker[] {
   return NAMESPACED_REFERENCES.flatMap(({ list, kind, what }) =>

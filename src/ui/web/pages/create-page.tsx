@@ -50,7 +50,7 @@ const DEFAULTS = {
   firmware: "bios",
   devices: "virtio",
   userData: "",
-  drivers: "quay.io/kubevirt/virtio-container-disk:v1.9.0",
+  drivers: "quay.io/kubevirt/virtio-container-disk:v1.10.0",
 };
 
 /** The minimum sizes of Windows 11, and devices for which its installer has drivers. */

@@ -41,7 +41,7 @@ export type LauncherProfile = "strict" | "permissive";
 /** The Debian suite that has each QEMU, and the KubeVirt release that it stands for. KubeVirt 1.8 changed the QEMU version. */
 const releases = {
   "7.2": { suite: "bookworm", version: "v1.7.0" },
-  "10.0": { suite: "trixie", version: "v1.9.0" },
+  "10.0": { suite: "trixie", version: "v1.10.0" },
 } as const;
 
 type QemuVersion = keyof typeof releases;
