@@ -50,6 +50,7 @@ const knownKinds: readonly ResourceKind[] = [
     Deployment: "deployments",
     StatefulSet: "statefulsets",
   }),
+  ...define("batch/v1", namespaced, { Job: "jobs" }),
   ...define("coordination.k8s.io/v1", namespaced, { Lease: "leases" }),
   ...define("discovery.k8s.io/v1", namespaced, { EndpointSlice: "endpointslices" }),
   ...define("events.k8s.io/v1", namespaced, { Event: "events" }),
