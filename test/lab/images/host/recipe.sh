@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the root file system of the lab's Debian hosts: Debian 12 with systemd, logind, ifupdown and QEMU.
+# Builds the root file system of the lab's Debian hosts: Debian 13 with systemd, logind, ifupdown and QEMU.
 #
 # usage: recipe.sh OUT      OUT is an empty directory, which gets the directory `root`. Needs root.
 #
@@ -13,7 +13,7 @@ if [ "${TWINRUN_IN_NAMESPACE:-}" != yes ]; then
   TWINRUN_IN_NAMESPACE=yes exec unshare --mount --pid --fork --kill-child --mount-proc bash "$0" "$out"
 fi
 
-installed=(systemd-sysv dbus ifupdown iproute2 nftables iptables procps iputils-ping ca-certificates qemu-system-x86 qemu-utils)
+installed=(systemd-sysv dbus ifupdown iproute2 nftables iptables ipset procps iputils-ping ca-certificates qemu-system-x86 qemu-utils)
 offered=(curl bridge-utils systemd-timesyncd chrony)
 mirror=$("$here/../../debian-mirror.sh")
 
@@ -28,8 +28,8 @@ run_apt() {
   DEBIAN_FRONTEND=noninteractive run_logged chroot "$root" apt-get --quiet --yes "$@"
 }
 
-echo "  debootstrap bookworm from $mirror"
-run_logged debootstrap --variant=minbase bookworm "$root" "$mirror"
+echo "  debootstrap trixie from $mirror"
+run_logged debootstrap --variant=minbase trixie "$root" "$mirror"
 
 echo "  systemd and QEMU"
 printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
