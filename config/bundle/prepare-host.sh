@@ -6,23 +6,33 @@
 # The steps follow the manuals of k3s and KubeVirt. The project's tests have a stand-in for k3s: see docs/reference/compatibility.md.
 set -euo pipefail
 k3s_version=v1.37.4+k3s1
-multus_version=v4.2.312
-kubevirt=https://github.com/kubevirt/kubevirt/releases/download/v1.9.0
-cdi=https://github.com/kubevirt/containerized-data-importer/releases/download/v1.66.0
+multus_version=4.3.213
+kubevirt=https://github.com/kubevirt/kubevirt/releases/download/v1.10.0
+cdi=https://github.com/kubevirt/containerized-data-importer/releases/download/v1.67.0
 data=/var/lib/rancher/k3s
 interfaces=/etc/network/interfaces.d/twinrun
 helpers=/usr/local/lib/twinrun
+# k3s's pods and Services.
+cluster_names=10.42.0.0/16,10.43.0.0/16,.svc,.cluster.local
 
 usage="usage: prepare-host.sh ROLE --address IP [--join IP] [--clients PORT] [--direct PORT=IP/LENGTH]
   ROLE        first, server or witness; without a witness node, single or agent
   --address   this host's IPv4 address on the management network, which it must have already
-  --join      the address of a running server, for the roles server, witness and agent. K3S_TOKEN spares the prompt
+  --join      the address of a running server, for the roles server, witness and agent. K3S_TOKEN spares the prompts
   --clients   the port to the clients' network, which becomes the port of the bridge br1. Not for the witness
-  --direct    the port of the direct cable, and the address to give it"
+  --direct    the port of the direct cable, and the address to give it
+INSTALL_K3S_VERSION selects another k3s than $k3s_version: a new host needs the version of the cluster that it joins.
+Behind a proxy, export https_proxy and http_proxy."
 
 fail() {
   echo "prepare-host.sh: $*" >&2
   exit 1
+}
+
+# usage: select_k3s_version ITS_SOURCE [VERSION]
+select_k3s_version() {
+  [[ ${2:-$k3s_version} =~ ^v1[.][0-9]+[.][0-9]+[+]k3s[0-9]+$ ]] || fail "$1 must be a release of k3s, such as $k3s_version"
+  k3s_version=${2:-$k3s_version}
 }
 
 parse_arguments() {
@@ -45,6 +55,7 @@ parse_arguments() {
   esac
   [[ $role = witness || $clients != "" ]] || fail "the role $role needs --clients, such as --clients eno1"
   [[ $role != witness || $clients$direct = "" ]] || fail "the witness runs no VMs: omit --clients and --direct"
+  select_k3s_version INSTALL_K3S_VERSION "${INSTALL_K3S_VERSION:-}"
 }
 
 # Prints the arguments of this script that k3s runs with, or nothing until it has joined a cluster. Until then they may be corrected.
@@ -115,6 +126,21 @@ check_host() {
   grep --quiet --word-regexp --extended-regexp 'vmx|svm' /proc/cpuinfo || fail "KVM needs virtualization: enable it in the firmware"
   # On the kubelet's file system, growing disk images would make both servers evict their pods at the same time.
   mountpoint --quiet $data/storage || fail "mount a separate file system for the VMs' disks at $data/storage, also in /etc/fstab"
+}
+
+# k3s's installer stores these variables for the service. Without the exceptions, etcd's members, the API server and Multus would reach
+# the cluster through the proxy. apt reads only the lower case, and Go prefers the upper case.
+configure_proxy() {
+  local name upper value network
+  [ "${https_proxy:-}${HTTPS_PROXY:-}${http_proxy:-}${HTTP_PROXY:-}" != "" ] || return 0
+  for name in http_proxy https_proxy; do
+    upper=${name^^}
+    value=${!name:-${!upper:-}}
+    [ "$value" = "" ] || export "$name=$value" "$upper=$value"
+  done
+  network=$(ip -oneline address show to "$address" | awk 'NR == 1 { print $4 }')
+  value=${no_proxy:+$no_proxy,}${NO_PROXY:+$NO_PROXY,}localhost,127.0.0.0/8,$network,${join:+$join,}$cluster_names
+  export no_proxy=$value NO_PROXY=$value
 }
 
 install_packages() {
@@ -220,6 +246,16 @@ download() {
   curl --silent --show-error --fail --location "$1"
 }
 
+# k3s lets a host of any version join, although Kubernetes allows at most one minor version between its API servers.
+prompt_for_cluster() {
+  local version
+  read -r -s -p "Token, from $data/server/token on $join: " K3S_TOKEN && echo
+  [ "$K3S_TOKEN" != "" ] || fail "the token is missing: enter it, or set K3S_TOKEN"
+  export K3S_TOKEN
+  read -r -p "Version, from k3s --version on $join [$k3s_version]: " version || echo
+  select_k3s_version "the version" "$version"
+}
+
 install_k3s() {
   local unit flags=(--node-ip "$address" --flannel-iface "$management") server=(--server "https://$join:6443")
   case $role in
@@ -230,24 +266,28 @@ install_k3s() {
         --node-taint node-role.kubernetes.io/etcd=true:NoSchedule)
       ;;
   esac
-  if [[ $join != "" && ${K3S_TOKEN:-} = "" ]]; then
-    read -r -s -p "Token, from $data/server/token on $join: " K3S_TOKEN && echo
-    [ "$K3S_TOKEN" != "" ] || fail "the token is missing: enter it, or set K3S_TOKEN"
-    export K3S_TOKEN
-  fi
+  [[ $join = "" || ${K3S_TOKEN:-} != "" ]] || prompt_for_cluster
   # An attempt with other arguments may still be trying to join.
   for unit in k3s k3s-agent; do
     [ ! -e /etc/systemd/system/$unit.service ] || systemctl disable --quiet --now $unit
   done
   # Traefik would take the ports 80 and 443 from every other Service. Unlike --disable, this does not remove it from a cluster that
-  # has it.
+  # has it. With that directory, k3s's certificate commands would take an agent for a server.
   [ "$role" = agent ] || write_file $data/server/manifests/traefik.yaml.skip 644 </dev/null
   # A k3s that is installed but stopped may be newer than this script's.
   if command -v k3s >/dev/null; then
     export INSTALL_K3S_SKIP_DOWNLOAD=true
   fi
-  download https://get.k3s.io | INSTALL_K3S_VERSION=$k3s_version INSTALL_K3S_FORCE_RESTART=true sh -s - "${flags[@]}" ||
-    fail "k3s has not started: check the internet access and the token, see journalctl --unit $service, and run this again"
+  download https://get.k3s.io | INSTALL_K3S_VERSION=$k3s_version INSTALL_K3S_SKIP_START=true sh -s - "${flags[@]}" ||
+    fail "k3s $k3s_version was not installed: check the internet access, and run this again"
+}
+
+# An agent with a wrong token tries forever, and k3s's unit has no time limit.
+start_k3s() {
+  timeout 180 systemctl start $service || {
+    journalctl --unit $service --lines 10 --output cat >&2
+    fail "k3s has not started: check the token, see journalctl --unit $service, and run this again"
+  }
 }
 
 # usage: retry WHAT COMMAND...
@@ -290,6 +330,15 @@ install_add_ons() {
   create_once helmcharts.helm.cattle.io kube-system multus - <<END
 apiVersion: helm.cattle.io/v1
 kind: HelmChart
+metadata: { name: multus-crd, namespace: kube-system }
+spec:
+  repo: https://rke2-charts.rancher.io
+  chart: rke2-multus-crd
+  version: $multus_version
+  targetNamespace: kube-system
+---
+apiVersion: helm.cattle.io/v1
+kind: HelmChart
 metadata: { name: multus, namespace: kube-system }
 spec:
   repo: https://rke2-charts.rancher.io
@@ -308,6 +357,7 @@ END
   # With one control plane node, KubeVirt's own pods must be allowed elsewhere, or its drain never ends.
   local infra=''
   [ "$role" != single ] || infra='infra: { nodePlacement: {} }'
+  # Image volumes need Kubernetes 1.35, and this host may have an older k3s. containerDisks work without them.
   create_once kubevirts.kubevirt.io kubevirt kubevirt $kubevirt/kubevirt-operator.yaml - <<END
 apiVersion: kubevirt.io/v1
 kind: KubeVirt
@@ -348,13 +398,14 @@ wait_for_node() {
 parse_arguments "$@"
 check_host
 check_k3s
+configure_proxy
 install_packages
 [ "$role" = witness ] || configure_networks
 if [ "$joined_as" = "" ]; then
   enable_graceful_shutdown
   install_k3s
 fi
-systemctl start $service
+start_k3s
 enable_certificate_renewal
 retry containerd k3s ctr version
 "$(dirname "$0")/load.sh"

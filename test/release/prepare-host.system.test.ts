@@ -91,6 +91,7 @@ test.each([
   [first, "ip link add br0 type bridge; ip link set eno1 master br0", "eno1 is a part of br0"],
   [first, "ip link add br1 type bridge; ip address add 203.0.113.11/24 dev br1", "br1 is only for the VMs"],
   [server.replace("--join 192.0.2.11", "--join 192.0.2.12"), ":", "needs --join"],
+  [`INSTALL_K3S_VERSION=1.34 ${first}`, ":", "INSTALL_K3S_VERSION must be"],
   [server, ":", "no k3s server responds at 192.0.2.11"],
   [
     server.replace("--join 192.0.2.11", "--join 192.0.2.13"),

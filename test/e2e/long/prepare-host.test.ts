@@ -4,12 +4,16 @@
  */
 import { afterAll, beforeAll, describe, expect, jest, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
+import { parseEnv } from "node:util";
 import { resolveRelease } from "../../../config/release/tags.ts";
+import { findProxy } from "../../../src/platform/net/proxy.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import type { DebianHost } from "../../lab/debian/host.ts";
 import { createK3sSite, type K3sSite } from "../../lab/debian/k3s/k3s-site.ts";
 import { helmDefinitions, multusDefinitions } from "../../lab/debian/k3s/manifests.ts";
+import { readHostPin } from "../../lab/debian/k3s/pins.ts";
 import { clusterToken, dataPath, helperImage } from "../../lab/debian/k3s/settings.ts";
+import { gatewayAddress, proxyPort } from "../../lab/debian/network.ts";
 import { runCommand } from "../../lab/hosts.ts";
 import { root } from "../../repository.ts";
 import { readStep } from "../manual-steps.ts";
@@ -74,6 +78,12 @@ async function startProvisioner(): Promise<void> {
   await setStatus(`deployment ${name} --namespace kube-system`, conditionOf("Available"));
 }
 
+const listNodeSteps = (host: DebianHost): Record<string, () => unknown> => ({
+  "the system pods of this node": () => addNode(host.name),
+  "Multus on this node": () => startMultus(host),
+  "KubeVirt on this node": () => markSchedulable(host),
+});
+
 const listAddOnSteps = (host: DebianHost): Record<string, () => unknown> => ({
   "k3s's Helm controller": () => create(...helmDefinitions),
   KubeVirt: () => setStatus("kubevirt kubevirt --namespace kubevirt", conditionOf("Available")),
@@ -81,9 +91,7 @@ const listAddOnSteps = (host: DebianHost): Record<string, () => unknown> => ({
     a.run(`kubectl patch cdi cdi --type merge --patch '${JSON.stringify({ status: conditionOf("Available") })}'`),
   "Multus's resources": () => create(...multusDefinitions),
   "the storage class": startProvisioner,
-  "the system pods of this node": () => addNode(host.name),
-  "Multus on this node": () => startMultus(host),
-  "KubeVirt on this node": () => markSchedulable(host),
+  ...listNodeSteps(host),
 });
 
 /** A network namespace on br1 stands for a VM. */
@@ -178,9 +186,14 @@ describeOnCluster(import.meta.filename)("prepare-host.sh on Debian", () => {
       await expect(prepare(b, server.replace("--join 192.0.2.11", "--join 192.0.2.9"))).rejects.toThrow(
         "--join: no k3s server responds at 192.0.2.9",
       );
-      await expect(b.run(`K3S_TOKEN=wrong ${server.replace("server", "agent")}`)).rejects.toThrow(
-        "k3s has not started",
-      );
+      await expect(b.run(`K3S_TOKEN=wrong ${server}`)).rejects.toThrow(/not authorized.*k3s has not started/s);
+    });
+
+    test("an agent with a mistyped token fails too, although its k3s tries forever", async () => {
+      // Shortens the script's limits.
+      await b.writeFile("/root/sooner/timeout", '#!/bin/sh\nshift\nexec /usr/bin/timeout 20 "$@"\n', "755");
+      const line = `PATH=/root/sooner:$PATH K3S_TOKEN=wrong ${server.replace("server", "agent")}`;
+      await expect(b.run(line)).rejects.toThrow(/not authorized.*k3s has not started/s);
     });
 
     test("the second server is ready only when a VM can be created", async () => {
@@ -189,6 +202,14 @@ describeOnCluster(import.meta.filename)("prepare-host.sh on Debian", () => {
         "enabled\ndisabled\ninactive\n",
       );
       await b.run("sed /^kind:.VirtualMachine/,\\$d bundle/web.yaml | head --lines -2 | kubectl apply --filename -");
+    });
+
+    test("Multus has the chart of its resources too, in the same version", async () => {
+      const columns = "--no-headers --output custom-columns=:spec.chart,:spec.version";
+      const version = readHostPin("multus_version");
+      expect(await b.run(`kubectl get helmcharts --namespace kube-system ${columns} | xargs`)).toBe(
+        `rke2-multus ${version} rke2-multus-crd ${version}\n`,
+      );
     });
 
     test("the witness is ready only when it has pulled the images of its pods", async () => {
@@ -255,17 +276,14 @@ describeOnCluster(import.meta.filename)("prepare-host.sh on Debian", () => {
   });
 
   describe("without a witness node, on a server that 0.4.0 has prepared", () => {
+    const readEarlier = (): string =>
+      runCommand(["git", "-C", root, "show", `${resolveRelease("0.4.0")}:config/bundle/prepare-host.sh`]);
     beforeAll(startSite, setUpMsMax);
     afterAll(stopSite);
 
     test("a repeat closes the server to the clients, while its k3s, its VMs and its Traefik stay", async () => {
-      const earlier = runCommand([
-        "git",
-        "-C",
-        root,
-        "show",
-        `${resolveRelease("0.4.0")}:config/bundle/prepare-host.sh`,
-      ]);
+      const earlier = readEarlier();
+      lab.publishK3s(readHostPin("k3s_version", earlier));
       await a.writeFile("bundle/earlier.sh", earlier, "755");
       await prepare(a, first.replace("prepare-host", "earlier"));
       await plugVm();
@@ -287,11 +305,63 @@ describeOnCluster(import.meta.filename)("prepare-host.sh on Debian", () => {
     });
 
     test("an agent is ready only when it can run a VM", async () => {
-      await prepareInSteps(
-        b,
-        server.replace("server", "agent"),
-        Object.fromEntries(Object.entries(listAddOnSteps(b)).slice(-3)),
-      );
+      await b.writeFile("typed", `${clusterToken}\n${readHostPin("k3s_version", readEarlier())}\n`);
+      await prepareInSteps(b, `K3S_TOKEN= ${server.replace("server", "agent")} <typed`, listNodeSteps(b));
+    });
+
+    test("the agent has the cluster's older k3s, which the script has asked for", async () => {
+      expect(await b.run("k3s --version")).toBe(await a.run("k3s --version"));
+      expect(await b.run("k3s --version")).not.toContain(readHostPin("k3s_version"));
+    });
+
+    test("the commands that rebuild the control plane there find the snapshot, retain that k3s and leave Traefik out", async () => {
+      const commands = readStep("rebuild-control-plane.md", 3, "Rebuild").join("");
+      await b.run(`touch SNAPSHOT\n${commands.replace("systemctl start k3s\n", "")}`);
+      expect(await b.run("k3s --version")).toBe(await a.run("k3s --version"));
+      expect(await b.run(`ls ${dataPath}/server/manifests`)).toBe("traefik.yaml.skip\n");
+    });
+  });
+
+  describe("behind a proxy, which does not reach the site", () => {
+    const proxy = `http://${gatewayAddress}:${proxyPort}`;
+    beforeAll(startSite, setUpMsMax);
+    afterAll(stopSite);
+
+    test("the hosts download through it, and form a cluster without it", async () => {
+      await lab.install(w);
+      await Promise.all([a, b, w].map((host) => host.run("sed --in-place /get.k3s.io/d /etc/hosts")));
+      expect(await prepare(a, `HTTPS_PROXY=${proxy} NO_PROXY=registry.example ${first}`)).toContain(READY);
+      await addNode(w.name);
+      expect(await prepare(w, `https_proxy=${proxy} ${witness}`)).toContain(READY);
+      const variables = `https_proxy=${proxy} no_proxy=registry.example`;
+      await prepareInSteps(b, `${variables} ${server.replace("server", "agent")}`, listNodeSteps(b));
+    });
+
+    // k3s exempts the cluster's ranges only on a server, and Multus calls the API's Service with containerd's variables.
+    test.each([
+      ["k3s", () => a],
+      ["k3s-agent", () => b],
+    ])("%s uses it only for the internet, whichever spelling a program reads", async (unit, findHost) => {
+      const stored = Object.entries(parseEnv(await findHost().run(`cat /etc/systemd/system/${unit}.service.env`)));
+      const names = [
+        "quay.io",
+        "registry.example",
+        w.address,
+        "10.42.1.5",
+        "10.43.0.1",
+        "a.b.svc",
+        "a.b.svc.cluster.local",
+      ];
+      for (const spelling of [/_PROXY$/, /_proxy$/]) {
+        const variables = Object.fromEntries(stored.filter(([name]) => spelling.test(name)));
+        expect(names.filter((name) => findProxy(new URL(`https://${name}`), variables))).toEqual(["quay.io"]);
+      }
+    });
+
+    test("the plugin and Helm need no exception in the administrator's shell", async () => {
+      const output = await a.run(`export HTTPS_PROXY=${proxy}; helm list; kubectl twinrun doctor 2>&1 || true`);
+      expect(output).toContain("KubeVirt");
+      expect(lab.listRefusedByProxy()).toEqual([]);
     });
   });
 });

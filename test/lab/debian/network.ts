@@ -18,6 +18,7 @@ const hostNumbers: Readonly<Record<DebianHostName, number>> = { "node-a": 11, "n
 export const debianHostNames = Object.keys(hostNumbers) as readonly DebianHostName[];
 
 export const gatewayAddress = "192.0.2.1";
+export const proxyPort = 3128;
 export const managementAddressOf = (host: DebianHostName): string => `192.0.2.${hostNumbers[host]}`;
 
 const listPorts = (host: DebianHostName): readonly Port[] => (host === "witness" ? ["eno3"] : allPorts);

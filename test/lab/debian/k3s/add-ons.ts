@@ -1,6 +1,6 @@
 /**
- * The controllers that k3s and config/bundle/prepare-host.sh bring, as one process on the site's gateway: k3s's Helm controller and
- * local-path, and the lab's KubeVirt and CDI. Each add-on appears only when the script has asked for it.
+ * The controllers that k3s and config/bundle/prepare-host.sh bring, as one process on the site's gateway: k3s's controllers for Helm and for
+ * etcd's members, local-path, and the lab's KubeVirt and CDI. Each add-on appears only when the script has asked for it.
  *
  * It prints each new state of the ProtectedVMs as a line of JSON, because the test has no route to the site.
  *
@@ -10,13 +10,14 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
+import { present } from "../../../../src/lib/assert.ts";
 import { ApiClient, applyPatch } from "../../kubernetes/api-client.ts";
 import type { Certificate } from "../../kubernetes/certificates.ts";
 import { openControlPlaneCertificates, writeKubeconfigFile } from "../../kubernetes/control-plane-certificates.ts";
 import { startKubevirt } from "../../kubernetes/kubevirt/lab-kubevirt.ts";
 import type { LauncherImage } from "../../kubernetes/kubevirt/launcher-image.ts";
 import { k3sStorageClass, LabStorage } from "../../kubernetes/storage.ts";
-import { gatewayAddress } from "../network.ts";
+import { debianHostNames, gatewayAddress, managementAddressOf } from "../network.ts";
 import { listBalancerArguments, retry } from "./components.ts";
 import {
   buildMultus,
@@ -25,6 +26,7 @@ import {
   multusDefinitions,
   type MultusValues,
 } from "./manifests.ts";
+import { readHostPin } from "./pins.ts";
 import { localUrl } from "./server.ts";
 import { storagePath } from "./settings.ts";
 
@@ -70,12 +72,43 @@ async function runLocalPath(): Promise<void> {
   await new LabStorage(admin, (node, path) => path.replace(storagePath, storagePaths[node] ?? ""), localPath).start();
 }
 
+type ChartSpec = { readonly chart: string; readonly version: string; readonly valuesContent: string };
+
+/** Waits for the HelmChart of one of Multus's two charts, which must have the same version. */
+function readChart(name: string): Promise<ChartSpec> {
+  return retry(async () => {
+    const { items } = (await read("/apis/helm.cattle.io/v1/helmcharts")) as { items: readonly { spec: ChartSpec }[] };
+    return items.find(({ spec }) => spec.chart === name && spec.version === readHostPin("multus_version"))?.spec;
+  });
+}
+
 async function runHelmController(): Promise<void> {
   await apply(definitionsPath, helmDefinitions);
-  const chart = await read("/apis/helm.cattle.io/v1/namespaces/kube-system/helmcharts/multus");
-  const values = parse((chart as { spec: { valuesContent: string } }).spec.valuesContent) as MultusValues;
+  await readChart("rke2-multus-crd");
   await apply(definitionsPath, multusDefinitions);
+  const values = parse((await readChart("rke2-multus")).valuesContent) as MultusValues;
   await apply(`${appsPath}/daemonsets`, [buildMultus(values)]);
+}
+
+/** As in k3s, the deletion of a Node removes its member of the cluster's etcd. */
+async function runMemberController(): Promise<never> {
+  for (let earlier: readonly string[] = []; ; await sleep(1_000)) {
+    const { items } = (await read("/api/v1/nodes")) as { items: readonly { metadata: { name: string } }[] };
+    const nodes = debianHostNames.filter((host) => items.some(({ metadata }) => metadata.name === host));
+    for (const deleted of earlier.filter((name) => !nodes.some((node) => node === name))) {
+      await retry(() => removeMember(managementAddressOf(present(nodes[0], "a node")), deleted));
+    }
+    earlier = nodes;
+  }
+}
+
+async function removeMember(address: string, name: string): Promise<boolean> {
+  const etcd = new ApiClient(`https://${address}:2379`, certificates.admin);
+  const { body } = await etcd.send("POST", "/v3/cluster/member/list", { body: {} });
+  const ID = (body as { members: readonly { ID: string; name?: string }[] }).members.find(
+    (each) => each.name === name,
+  )?.ID;
+  return ID === undefined || (await etcd.send("POST", "/v3/cluster/member/remove", { body: { ID } })).status === 200;
 }
 
 async function runKubevirt(): Promise<void> {
@@ -103,4 +136,4 @@ async function printProtectedVms(): Promise<never> {
 }
 
 spawn("setpriv", ["--pdeathsig", "KILL", process.execPath, ...listBalancerArguments()], { stdio: "inherit" });
-await Promise.all([runLocalPath(), runHelmController(), runKubevirt(), printProtectedVms()]);
+await Promise.all([runLocalPath(), runHelmController(), runMemberController(), runKubevirt(), printProtectedVms()]);

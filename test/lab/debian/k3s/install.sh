@@ -1,7 +1,7 @@
 #!/bin/sh
 # Stand-in for k3s's installer, which the lab serves as get.k3s.io. It installs k3s.sh, and a unit with the settings of k3s's own.
 #
-# usage: install.sh server|agent FLAG...      with INSTALL_K3S_VERSION, and the K3S_* variables of the service
+# usage: install.sh server|agent FLAG...      with INSTALL_K3S_VERSION, and the K3S_* and proxy variables of the service
 set -eu
 name=k3s
 [ "$1" = server ] || name=k3s-agent
@@ -13,7 +13,7 @@ if [ "${INSTALL_K3S_SKIP_DOWNLOAD:-}" != true ]; then
   chmod 755 /usr/local/bin/k3s
 fi
 ln -sf k3s /usr/local/bin/kubectl
-env | grep ^K3S_ >"$unit.env" || true
+sh -c export | cut -d' ' -f2- | grep -E '^K3S_|^(NO|HTTPS?)_PROXY|^(no|https?)_proxy' >"$unit.env" || true
 cat >"$unit" <<END
 [Unit]
 Wants=network-online.target
@@ -36,4 +36,4 @@ WantedBy=multi-user.target
 END
 systemctl enable --quiet "$name"
 systemctl daemon-reload
-systemctl restart "$name"
+[ "${INSTALL_K3S_SKIP_START:-}" = true ] || systemctl restart "$name"

@@ -19,20 +19,24 @@ import { gatewayAddress } from "../network.ts";
 import { createSite, type Site } from "../site.ts";
 import { writeLabBundle } from "./lab-bundle.ts";
 import { publishedManifests } from "./manifests.ts";
+import { readHostPin } from "./pins.ts";
 import { helperImage, sharedNames, storagePath } from "./settings.ts";
 
 const checkout = join(import.meta.dirname, "../../../..");
-const k3sRelease = "github.com/k3s-io/k3s/releases/download/v1.34.3+k3s1";
 const internetNames = ["get.k3s.io", "github.com", "docker.io"];
+
+const readOwn = (name: string): string => readFileSync(join(import.meta.dirname, name), "utf8");
 
 export type K3sSiteOptions = {
   /** Without pods, k3s is only etcd, the API server and containerd, and the test does the work of the controllers. */
   readonly hasPods: boolean;
+  /** Puts the bundle into a new directory. The default is the quick one of lab-bundle.ts. */
+  readonly writeBundle?: (directory: string) => Promise<void> | void;
   readonly log: (line: string) => void;
 };
 
 /** Creates a site whose hosts are off, and whose internet works. */
-export async function createK3sSite({ hasPods, log }: K3sSiteOptions): Promise<K3sSite> {
+export async function createK3sSite({ hasPods, writeBundle = writeLabBundle, log }: K3sSiteOptions): Promise<K3sSite> {
   const names = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] as const;
   const programs = [
     ...requirePrograms([...names, ...nodePrograms, "kubectl"], "k3s"),
@@ -49,7 +53,7 @@ export async function createK3sSite({ hasPods, log }: K3sSiteOptions): Promise<K
   try {
     const pkiPath = join(site.sharedDirectory, sharedNames.pki);
     mkdirSync(pkiPath);
-    writeLabBundle(join(site.sharedDirectory, "bundle"));
+    await writeBundle(join(site.sharedDirectory, "bundle"));
     if (!hasPods) {
       writeFileSync(join(site.sharedDirectory, sharedNames.withoutPods), "");
     }
@@ -70,17 +74,28 @@ export class K3sSite {
   constructor(site: Site, certificates: ControlPlaneCertificates) {
     this.site = site;
     this.certificates = certificates;
-    const readOwn = (name: string): string => readFileSync(join(import.meta.dirname, name), "utf8");
-    const files = {
-      "get.k3s.io/index": readOwn("install.sh"),
-      [`${k3sRelease}/k3s`]: readOwn("k3s.sh"),
-      [`${k3sRelease}/k3s-images.txt`]: `${helperImage}\ndocker.io/rancher/mirrored-pause:3.6\n`,
-    };
-    Object.entries(files).forEach(([address, content]) => writeFileSync(this.#pathOf(address), content));
+    writeFileSync(this.#pathOf("refused"), "");
+    writeFileSync(this.#pathOf("get.k3s.io/index"), readOwn("install.sh"));
+    this.publishK3s(readHostPin("k3s_version"));
     for (const [address, items] of Object.entries(publishedManifests)) {
       writeFileSync(this.#pathOf(address), JSON.stringify({ apiVersion: "v1", kind: "List", items }));
     }
     renameSync(writeBusyboxArchive(site.directory, helperImage), this.#pathOf(helperImage));
+  }
+
+  /** Every release has the same programs, and differs only in the version that it prints. */
+  publishK3s(version: string): void {
+    const release = `github.com/k3s-io/k3s/releases/download/${version}`;
+    writeFileSync(this.#pathOf(`${release}/k3s`), readOwn("k3s.sh").replace("RELEASE", version));
+    writeFileSync(
+      this.#pathOf(`${release}/k3s-images.txt`),
+      `${helperImage}\ndocker.io/rancher/mirrored-pause:3.10.2\n`,
+    );
+  }
+
+  /** The addresses that the gateway's proxy was asked for, and that are not on the internet. */
+  listRefusedByProxy(): readonly string[] {
+    return [...new Set(readFileSync(this.#pathOf("refused"), "utf8").match(/.+/g))];
   }
 
   /** The first boot, the site's DNS, and the bundle in root's home directory. */

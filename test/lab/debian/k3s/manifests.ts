@@ -1,6 +1,7 @@
 /** The objects that k3s and the add-ons of config/bundle/prepare-host.sh bring into the lab's cluster. */
 import { busyboxImage } from "../../kubernetes/image-store.ts";
 import { customResourceDefinitions, defineResources } from "../../kubernetes/kubevirt/custom-resources.ts";
+import { readHostPin } from "./pins.ts";
 
 const listDefinitions = (group: RegExp): readonly object[] =>
   customResourceDefinitions.filter((each) => group.test((each as { spec: { group: string } }).spec.group));
@@ -9,14 +10,11 @@ const buildNamespace = (name: string): object => ({ apiVersion: "v1", kind: "Nam
 export const helmDefinitions = defineResources("helm.cattle.io", ["v1"], [{ kind: "HelmChart", plural: "helmcharts" }]);
 export const multusDefinitions = listDefinitions(/^k8s.cni/);
 
-const cdiRelease = "github.com/kubevirt/containerized-data-importer/releases/download/v1.66.0";
+const cdiRelease = readHostPin("cdi");
 
 /** By their address on the lab's internet. */
 export const publishedManifests: Readonly<Record<string, readonly object[]>> = {
-  "github.com/kubevirt/kubevirt/releases/download/v1.9.0/kubevirt-operator.yaml": [
-    buildNamespace("kubevirt"),
-    ...listDefinitions(/^kubevirt/),
-  ],
+  [`${readHostPin("kubevirt")}/kubevirt-operator.yaml`]: [buildNamespace("kubevirt"), ...listDefinitions(/^kubevirt/)],
   [`${cdiRelease}/cdi-operator.yaml`]: [
     buildNamespace("cdi"),
     ...defineResources("cdi.kubevirt.io", ["v1beta1"], [{ kind: "CDI", plural: "cdis", scope: "Cluster" }]),

@@ -64,7 +64,10 @@ async function startEtcd({ node, address, joinAddress }: K3sSettings, server: Ce
     : {};
   startComponent("etcd", [
     ...[`--data-dir=${etcdPath}`, `--name=${node}`, "--logger=zap", "--log-level=warn"],
-    ...["--listen-client-urls=https://0.0.0.0:2379", `--advertise-client-urls=https://${address}:2379`],
+    ...[
+      `--listen-client-urls=https://127.0.0.1:2379,https://${address}:2379`,
+      `--advertise-client-urls=https://${address}:2379`,
+    ],
     ...[`--cert-file=${server.certPath}`, `--key-file=${server.keyPath}`, `--trusted-ca-file=${server.authorityPath}`],
     ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
     `--initial-cluster=${members.map(({ name = node, peerURLs }) => `${name}=${peerURLs.join()}`).join()}`,

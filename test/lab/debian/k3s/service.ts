@@ -4,6 +4,7 @@
  * It has no Traefik, CoreDNS, network policies or tunnel. k3s's controllers for Helm and local-path are in add-ons.ts.
  */
 import { existsSync, mkdirSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { runCommand } from "../../hosts.ts";
 import { ApiClient } from "../../kubernetes/api-client.ts";
 import { LabCa } from "../../kubernetes/certificates.ts";
@@ -25,7 +26,12 @@ if (joinAddress !== undefined && !existsSync(`${agentPath}/client-kubelet.crt`))
   const server = new ApiClient(`https://${joinAddress}:6443`, certificates.admin);
   await retry(() => server.exists("/readyz"));
   if (process.env["K3S_TOKEN"] !== clusterToken) {
-    throw new Error("not authorized: the token is not that of the cluster");
+    // A server exits. An agent tries again forever, and never reports to systemd.
+    do {
+      process.stderr.write("not authorized: the token is not that of the cluster\n");
+      await sleep(hasEtcd ? 0 : 5_000);
+    } while (!hasEtcd);
+    process.exit(1);
   }
 }
 if (hasEtcd) {

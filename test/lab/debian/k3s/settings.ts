@@ -8,7 +8,7 @@ export const dataPath = "/var/lib/rancher/k3s";
 export const storagePath = `${dataPath}/storage`;
 export const clusterToken = "lab-token";
 /** The image with which local-path creates a volume. */
-export const helperImage = "docker.io/rancher/mirrored-library-busybox:1.37.0";
+export const helperImage = "docker.io/rancher/mirrored-library-busybox:1.38.0";
 
 /** Names in the site's shared directory. Every cluster of a site has the same CAs. */
 export const sharedNames = { pki: "pki", withoutPods: "without-pods" } as const;
