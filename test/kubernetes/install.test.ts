@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
 import { REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
 import { type Json, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
-import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../src/ui/core/install-proof.ts";
+import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../src/ui/doctor/core/install-proof.ts";
 import { runHelm } from "../chart/chart.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";

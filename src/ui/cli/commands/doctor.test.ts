@@ -13,7 +13,7 @@ import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers, formatBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
-import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../core/install-proof.ts";
+import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../doctor/core/install-proof.ts";
 import type { Finding } from "../../doctor/core/findings.ts";
 import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
 import { run } from "../run.ts";

@@ -37,7 +37,7 @@ function runHelm(
         reject(new CliFailure("Failed", `helm ${args[0] ?? ""} failed: ${stderr.trim() || error.message}`));
       }
     });
-    // The option `signal` would close Helm's output. Helm would die of that before it marks the release as failed, and a pending
+    // The option `signal` would close Helm's output. Helm could die of that before it marks the release as failed, and a pending
     // release refuses every later command.
     const cancel = (): void => void child.kill();
     signal.addEventListener("abort", cancel);

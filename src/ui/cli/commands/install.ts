@@ -22,7 +22,7 @@ import {
   mergeValues,
   planInstall,
 } from "../../core/install-plan.ts";
-import { formatProofResult, hasUserVms, planProof, PROOF_CONFIG_MAP } from "../../core/install-proof.ts";
+import { formatProofResult, hasUserVms, planProof, PROOF_CONFIG_MAP } from "../../doctor/core/install-proof.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import { isDefaultStorageClass } from "../../doctor/core/guest-checks.ts";
 import { readClusterFacts, TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";

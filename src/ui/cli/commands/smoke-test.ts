@@ -6,7 +6,7 @@ import { Failure, messageOf } from "../../../lib/failure.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { kindOf } from "../../../platform/kube/kube-object.ts";
-import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../core/install-proof.ts";
+import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../doctor/core/install-proof.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import type { ClusterFacts } from "../../doctor/core/facts.ts";
 import { failure, type Finding, type FindingGroup, hasFailure, ok, formatFinding } from "../../doctor/core/findings.ts";

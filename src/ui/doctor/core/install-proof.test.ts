@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
-import type { ObjectHead } from "../../cluster/core/objects/object-views.ts";
-import type { Json } from "../../lib/json-merge.ts";
-import { SMOKE_TEST_LABEL } from "../doctor/core/smoke-test-vm.ts";
+import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import { SMOKE_TEST_LABEL } from "./smoke-test-vm.ts";
 import { planProof, PROOF_ANNOTATION, type ProofFacts } from "./install-proof.ts";
 
 const build = (metadata: Json): ObjectHead => ({ metadata }) as unknown as ObjectHead;
