@@ -25,7 +25,7 @@ export async function withHostVault<T>(installation: Installation, host: string,
     directory: join(directory, "points"),
     runDirectory: join(directory, "run"),
     tls: await issueShared("nearby", "vault"),
-    sites: { lab: { restoreKeys: [await applyPolicy(installation, `${host}:${VAULT_PORT}`)] } },
+    sites: { lab: { restoreKeys: [await applyVaultPolicy(installation, `${host}:${VAULT_PORT}`)] } },
     operators: ["admin"],
     tests: { everyDays: 0 },
     verify: { everyDays: 0 },
@@ -50,8 +50,8 @@ export async function withHostVault<T>(installation: Installation, host: string,
   }
 }
 
-/** Returns the DRPolicy's restore key. */
-async function applyPolicy(installation: Installation, endpoint: string): Promise<string> {
+/** Creates the DRPolicy {@link HOST_VAULT_POLICY} for the site `lab`, and returns its restore key. */
+export async function applyVaultPolicy(installation: Installation, endpoint: string): Promise<string> {
   const name = HOST_VAULT_POLICY;
   const { certPath, keyPath, caPath } = await issueShared("lab", "site");
   const files = Object.entries({ "tls.crt": certPath, "tls.key": keyPath, "ca.crt": caPath });

@@ -2,12 +2,6 @@
 import { matchesGlob } from "node:path";
 import type { Shard } from "./shard.ts";
 
-export type Suite = {
-  readonly shards: readonly string[];
-  /** What the suite tests, as folders or files. */
-  readonly folders: readonly string[];
-};
-
 export type CiRules = {
   readonly always: readonly Shard[];
   /** In the order of the harm that a missed bug does. A shard's own test files also select it. */
@@ -15,6 +9,8 @@ export type CiRules = {
     readonly shard: Shard;
     readonly folders: readonly string[];
     readonly mayBeCut?: true;
+    /** A path that no rule names does not select it. */
+    readonly isNarrow?: true;
   }[];
   /** Changes that select no further shard, because those that always run cover them, or only a suite does. */
   readonly neutral: readonly string[];
@@ -37,16 +33,18 @@ function hasTestFile({ steps }: Shard, path: string): boolean {
   return steps.some((step) => "files" in step && matches(step.files) && !matches(step.except));
 }
 
-/** A path that no rule names, such as a shared fixture or a new folder, may affect any test, so it selects every shard. */
+/** A path that no rule names, such as a shared fixture, may affect any test, so it selects all but the narrow shards. */
 export function selectShards({ always, onChange, neutral }: CiRules, changed: readonly string[]): Selection[] {
-  const named = [...neutral, ...onChange.flatMap(({ folders }) => folders)];
+  const named = [...neutral, ...onChange.flatMap(({ folders, isNarrow = false }) => (isNarrow ? [] : folders))];
   return [
     ...always.map((shard) => ({ shard, isSelected: true, reason: "always", mayBeCut: false })),
-    ...onChange.map(({ shard, folders, mayBeCut = false }) => {
+    ...onChange.map(({ shard, folders, mayBeCut = false, isNarrow = false }) => {
       const cause = changed.find((path) =>
-        path.endsWith(".test.ts") ? hasTestFile(shard, path) : isInAny(path, folders) || !isInAny(path, named),
+        path.endsWith(".test.ts")
+          ? hasTestFile(shard, path)
+          : isInAny(path, folders) || (!isNarrow && !isInAny(path, named)),
       );
-      const reason = cause === undefined ? "nothing that it tests has changed" : `${cause} has changed`;
+      const reason = cause === undefined ? "none of its folders has changed" : `${cause} has changed`;
       return { shard, isSelected: cause !== undefined, reason, mayBeCut };
     }),
   ];
@@ -61,16 +59,11 @@ export function applyCutoff(selection: Selection, elapsedMinutes: number, cutoff
     : selection;
 }
 
-export const selectSuites = (suites: Readonly<Record<string, Suite>>, changed: readonly string[]): string[] =>
-  Object.entries(suites)
-    .filter(([, { folders }]) => changed.some((path) => isInAny(path, folders)))
-    .map(([name]) => name);
-
-export function formatSelection(selections: readonly Selection[], suites: readonly string[]): string[] {
+export function formatSelection(selections: readonly Selection[]): string[] {
   return [
     ...selections.map(
       ({ shard, isSelected, reason }) => `${shard.name.padEnd(20)} ${isSelected ? "selected" : "NOT RUN "}  ${reason}`,
     ),
-    `CI runs no suite. Those of the changed folders: ${suites.length === 0 ? "none" : suites.join(", ")}`,
+    "CI runs no suite. make test-all runs them, once for each release.",
   ];
 }

@@ -3,11 +3,11 @@
  * unprotected, and a third was stopped without its standby. What the plan says of each is compared with what clients saw confirmed.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { type ConfirmedWrites, expectBootedWith } from "../confirmed-writes.ts";
+import { destroyServer } from "../destroy-server.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
@@ -76,11 +76,7 @@ describeOnCluster(import.meta.filename).each(["with", "without"])("%s a witness 
     await Promise.all([write(web, 4), write(archive, 4)]);
     await waitUntil("archive is stopped", () => inTenant("stop", archive.name, "--yes"));
 
-    await platform.lab.powerOff(lost);
-    // The member of Kubernetes' own etcd stays, because k3s would replace it, and the lab does not.
-    for (const path of ["lab-volumes", "twinrun", "twinrun-pair", "kubelet"]) {
-      rmSync(platform.lab.node(lost).diskPath(`/var/lib/${path}`), { recursive: true, force: true });
-    }
+    await destroyServer(platform, lost);
     await platform.lab.powerOn(survivor);
   }, setUpMsMax);
 

@@ -4,34 +4,24 @@
  * recovers the guest under another name with `recoverFrom`, and fails it back again.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { killMarked } from "../../../src/platform/linux/linux-process.ts";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { FAILBACK_SECRET } from "../../../src/api/failback.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type Json, mergeJson, readText } from "../../../src/lib/json-merge.ts";
-import { VAULT_PORT } from "../../../src/recovery/core/wire/vault-wire.ts";
-import { silentLog } from "../../../src/platform/telemetry/log.ts";
+import { type Json, mergeJson } from "../../../src/lib/json-merge.ts";
 import type { ControlResults } from "../../../src/recovery/vault/cli/control-messages.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
-import { accelerator } from "../../lab/accelerator.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
-import { guestPorts } from "../../lab/guests.ts";
-import { provideImage } from "../../lab/images.ts";
-import { LabClient } from "../../lab/kubernetes/lab-client.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { chartValues, isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import {
   encodeRecovery,
   findFreshness,
   guest,
-  kernelBoot,
   listDisks,
   nodes,
   waitTimeoutMs,
@@ -39,84 +29,35 @@ import {
   writeFrom,
   encodeTlsSecret,
 } from "../recovered-guest.ts";
+import { RecoverySite } from "../recovery-site.ts";
 import { qemuOf } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
 /** Incompressible data after the area that clients write. A failback by full copy would have to send it. */
 const ballast = { offset: 64 * MIB, bytes: 32 * MIB };
-const vaultProgram = join(import.meta.dirname, "../../../src/main/vault.ts");
-const VAULT_MARKER = "TWINRUN_PLAYED_VAULT";
-const vaultTap = "tap-far";
 
 describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => {
   let platform: Platform;
-  let directory: string;
-  /** The vault's host. */
-  let vaultHost: LabClient;
-  let endpoint: string;
-  let vault: ChildProcess | undefined;
+  let site: RecoverySite;
 
   beforeAll(async () => {
-    directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
     platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, log });
   }, setUpMsMax);
 
   afterAll(async () => {
-    vault?.kill("SIGKILL");
-    await killMarked([VAULT_MARKER], directory, silentLog);
+    await (site as RecoverySite | undefined)?.stop();
     await (platform as Platform | undefined)?.stop();
-    rmSync(directory, { recursive: true });
   }, faultMsMax);
 
   async function installChart(started: Platform): Promise<void> {
-    const { namespace, address } = started.lab.network.addExternalHost("third-1");
-    vaultHost = new LabClient(namespace);
-    endpoint = `${address}:${VAULT_PORT}`;
-    await vaultHost.execute("c", ["ip", "tuntap", "add", vaultTap, "mode", "tap"]);
-    await vaultHost.execute("c", ["ip", "address", "add", "10.77.0.200/24", "dev", vaultTap]);
-    await vaultHost.execute("c", ["ip", "link", "set", vaultTap, "up"]);
-    await startVault(address);
+    site = new RecoverySite(started);
+    await site.start("here");
+    const { endpoint } = site;
     await started.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
     await started.apply(encodeTlsSecret("reader", await issueShared("admin", "operator")));
     await started.apply(encodeTlsSecret("far-away", await issueShared("here", "site")));
     await started.apply(encodeTlsSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
-  }
-
-  async function startVault(host: string): Promise<void> {
-    const { kernel, initrd } = await provideImage("busybox", log);
-    const boot = { kernel, initrd, append: readText(kernelBoot, "kernelArgs") };
-    const proof = { port: guestPorts.echo, address: guestOptions.address };
-    const config = {
-      listen: { host, port: VAULT_PORT },
-      directory: join(directory, "points"),
-      runDirectory: join(directory, "run"),
-      tls: await issueShared("far", "vault"),
-      sites: { here: { guests: { "shop/web": { ...boot, proof, networks: [{ tap: vaultTap }] } } } },
-      operators: ["admin"],
-      tests: { everyDays: 0 },
-      verify: { everyDays: 0 },
-      accelerator: accelerator.name,
-    };
-    mkdirSync(config.runDirectory);
-    writeFileSync(join(directory, "vault.json"), JSON.stringify(config));
-    const logFd = openSync(join(directory, "vault.log"), "a");
-    vault = vaultHost.spawn("c", encodeCommand(), {
-      stdio: ["ignore", logFd, logFd],
-      environment: { [VAULT_MARKER]: directory },
-    });
-    closeSync(logFd);
-  }
-
-  const encodeCommand = (...args: readonly string[]): readonly string[] => [
-    ...[process.execPath, vaultProgram, ...args],
-    ...["--config", join(directory, "vault.json")],
-  ];
-
-  async function runVaultCli(...args: readonly string[]): Promise<string> {
-    const output = await vaultHost.execute("c", ["timeout", String(waitTimeoutMs / 1_000), ...encodeCommand(...args)]);
-    log(`twinrun vault ${args.join(" ")}: ${output.trim().slice(0, 500)}`);
-    return output;
   }
 
   const waitForPolicy = (condition: string): Promise<string> =>
@@ -127,14 +68,14 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
 
   /** Reapplies the manifests, as a GitOps tool does on each sync. */
   async function applyFromGit(...items: readonly Json[]): Promise<void> {
-    const path = join(directory, "git.json");
+    const path = join(site.directory, "git.json");
     writeFileSync(path, JSON.stringify({ apiVersion: "v1", kind: "List", items }));
     await kubectl(platform, "apply", "--server-side", "--field-manager=gitops", "--filename", path);
   }
 
   /** Resolves with the uids and generations of what was applied, and of what follows from it. */
   async function applyPolicy(): Promise<string> {
-    const target = { endpoint, credentialsSecretRef: { name: "far-away" } };
+    const target = { endpoint: site.endpoint, credentialsSecretRef: { name: "far-away" } };
     await applyFromGit(
       {
         apiVersion: "twinrun.dev/v1alpha1",
@@ -151,21 +92,21 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   }
 
   async function expectFailback(connection: number, writtenCount: number): Promise<void> {
-    await runVaultCli("return", "shop/web", "--yes", "--force");
+    await site.run("return", "shop/web", "--yes", "--force");
     await expectHome(connection, writtenCount);
   }
 
   /** Both sides must have the vault's latest point, with little traffic on the WAN link. */
   async function expectHome(connection: number, writtenCount: number): Promise<void> {
-    const exported = join(directory, `returned-${connection}.raw`);
-    await runVaultCli("export", "shop/web", "--to", exported);
+    const exported = join(site.directory, `returned-${connection}.raw`);
+    await site.run("export", "shop/web", "--to", exported);
     const point = readFileSync(exported);
     const isHome = (vm: ProtectedVm): boolean => isReady(vm) && findFreshness(vm)?.reason === "Fresh";
     for (const disk of listDisks(await platform.waitForProtectedVm("web", isHome, waitTimeoutMs))) {
       expect(findMissingInImage([disk], connection, writtenCount)).toBeUndefined();
       expect(readFileSync(disk).subarray(0, point.length).equals(point)).toBe(true);
     }
-    const [row] = JSON.parse(await runVaultCli("report", "-o", "json")) as ControlResults["report"];
+    const [row] = JSON.parse(await site.run("report", "-o", "json")) as ControlResults["report"];
     const failbacks = (row?.moves ?? []).filter(({ tag }) => tag === "returned");
     log(`bytes over the WAN: ${failbacks.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
     expect(failbacks.length).toBeGreaterThan(0);
@@ -194,7 +135,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "a recovery test at the vault appears in the source site's report",
     async () => {
-      expect(await runVaultCli("test", "shop/web")).toMatch(/^passed/m);
+      expect(await site.run("test", "shop/web")).toMatch(/^passed/m);
       await waitForPolicy("RecoveryTested");
       const report = await twinrun(platform, "recovery", "report", "-o", "csv", "--namespace", tenantNamespace);
       log(report);
@@ -209,7 +150,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       const { status } = await platform.waitUntilReady("web", waitTimeoutMs);
       await writeFrom(platform.lab, 0); // The vault may never get these writes; then the failback has to undo them.
       await Promise.all(nodes.map((node) => platform.lab.powerOff(node)));
-      await runVaultCli("start", "shop/web", "--reason", "power loss", "--yes", "--force-owner");
+      await site.run("start", "shop/web", "--reason", "power loss", "--yes", "--force-owner");
       await Promise.all(nodes.map((node) => platform.lab.powerOn(node)));
       const vm = await waitForFreshness("Superseded");
       log(JSON.stringify(vm.status?.conditions));
@@ -224,7 +165,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "the guest fails back incrementally, with its writes from the recovery site",
     async () => {
-      await expectFailback(1, await writeFrom(vaultHost, 1));
+      await expectFailback(1, await writeFrom(site.host, 1));
       await writeFrom(platform.lab, 2);
     },
     faultMsMax,
@@ -234,9 +175,9 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     "a guest that was moved to the vault is paused in its pod, and also fails back",
     async () => {
       const homeCount = await writeFrom(platform.lab, 3);
-      await runVaultCli("move", "shop/web", "--reason", "new switches", "--yes");
+      await site.run("move", "shop/web", "--reason", "new switches", "--yes");
       await waitForFreshness("Superseded");
-      await expectFailback(4, await writeFrom(vaultHost, 4));
+      await expectFailback(4, await writeFrom(site.host, 4));
       const [disk = ""] = listDisks(await platform.waitUntilReady("web", waitTimeoutMs));
       expect(findMissingInImage([disk], 3, homeCount)).toBeUndefined();
     },

@@ -4,10 +4,10 @@
  * the server is lost.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { rmSync } from "node:fs";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { REMOVAL_ANNOTATION } from "../../../src/ui/api/volume-removal.ts";
+import { destroyServer } from "../destroy-server.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
@@ -40,14 +40,6 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
 
   afterAll(() => platform.stop(), faultMsMax);
 
-  /** Keeps only what an installer provides: the images and the kubelet's credentials. */
-  async function destroyServer(node: string): Promise<void> {
-    await platform.lab.powerOff(node);
-    for (const path of ["lab-volumes", "twinrun", "kubelet"]) {
-      rmSync(platform.lab.node(node).diskPath(`/var/lib/${path}`), { recursive: true, force: true });
-    }
-  }
-
   /** Returns all that the command has printed. */
   const removeServer = (blocks: readonly string[], flags = ""): Promise<string> =>
     runBlocks(platform, ["exec 2>&1\n", ...blocks.map((block) => `${block.trimEnd()} ${flags}\n`)]);
@@ -76,7 +68,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
       // These replies prove that node-a has continued alone, so node-b cannot take over by itself.
       await client.waitForReplies();
       await client.stop();
-      await destroyServer("node-a");
+      await destroyServer(platform, "node-a");
       networks.forEach((network) => platform.lab.restoreLink("node-a", network, "node-b"));
       await kubectl(platform, "wait", "node/node-a", "--for=condition=Ready=Unknown", "--timeout=3m");
       // The state is Unknown only until the last report of node-a has expired.
@@ -120,7 +112,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
         await waitUntil("node-b may be powered off", async () =>
           (await twinrun(platform, "maintenance", "node-b", "status")).includes("may be switched off now"),
         );
-        await destroyServer("node-b");
+        await destroyServer(platform, "node-b");
       };
       await Promise.all([removeServer(replacement(1)), powerOffWhenEvacuated()]);
       await addServer("node-b");
