@@ -129,8 +129,11 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
         const tolerations = [
           { key: "node-role.kubernetes.io/control-plane", operator: "Exists", effect: "NoSchedule" },
         ];
-        const quorum = version < "0.4.0" ? { quorum: { tolerations } } : {};
-        const reused = flag === "--reuse-values" ? { ...changed, ...quorum } : {};
+        const quorum = {
+          ...(version < "0.4.0" && { tolerations }),
+          ...(version < "0.6.0" && { etcd: { image: { tag: "3.6.5-0" } } }),
+        };
+        const reused = flag === "--reuse-values" ? { ...changed, quorum } : {};
         for (const values of [{}, added]) {
           helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
           const upgraded = readManifest();
