@@ -499,6 +499,6 @@ fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_in_parallel launcher debian_guest qemu10 qemu11 kubernetes etcd helm node_programs oldest_api busybox_guest seaweedfs minio glibc \
-  pages shim
+run_in_parallel launcher debian_guest qemu10 qemu11 kubernetes etcd helm node_programs oldest_api busybox_guest \
+  seaweedfs minio glibc pages shim
 run_in_parallel older_launcher debian_host k3s_kubernetes kvm ovn windows_guest helm4 actionlint stryker

@@ -59,8 +59,8 @@ describeOnCluster(import.meta.filename)("an upgrade of a default installation of
     witness = await ClusterWitness.watch(platform, vm);
   });
 
-  step("the VM survives a power loss", () =>
-    witness.injectAndRecover({
+  step("the VM survives a power loss", async () => {
+    await witness.injectAndRecover({
       what: "the primary's node loses power",
       ends: "elsewhere",
       inject: async ({ primary }) => {
@@ -68,8 +68,8 @@ describeOnCluster(import.meta.filename)("an upgrade of a default installation of
         await witness.waitForReplies();
         await platform.lab.powerOn(primary);
       },
-    }),
-  );
+    });
+  });
 
   testNothingLost(() => witness);
 });
