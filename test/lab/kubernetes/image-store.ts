@@ -165,7 +165,9 @@ async function importImages(root: string, directory: string, archives: readonly 
 const encodeStoreConfig = (root: string, directory: string, socket: string): string => `version = 3
 root = "${root}"
 state = "${join(directory, "state")}"
-disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.nri.v1.nri"]
+disabled_plugins = [
+  "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "io.containerd.nri.v1.nri"
+]
 [grpc]
   address = "${socket}"
 `;

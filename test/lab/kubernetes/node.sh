@@ -1,8 +1,9 @@
 #!/bin/bash
 # Becomes a Kubernetes node: containerd, kubelet, kube-proxy and kube-router, in namespaces that node.ts has made.
 #
-# usage: node.sh DIRECTORY NODE CGROUP      DIRECTORY is the node's disk. DEBIAN_ROOT, CNI_PLUGINS, NODEJS, NODE_ADDRESS and ROUTER_FLAGS
-#                                           are set, and PROGRAMS has paths with colons between them
+# usage: node.sh DIRECTORY NODE CGROUP      DIRECTORY is the node's disk
+#
+# DEBIAN_ROOT, CNI_PLUGINS, NODEJS, NODE_ADDRESS and ROUTER_FLAGS are set. PROGRAMS has paths with colons between them.
 #
 # Root of new mount, PID and UTS namespaces, inside the network namespace of the node. With a PID namespace of its own a node
 # ends as one, and what asks for the host's processes sees the node's; the cgroup keeps kubelets of one machine from
