@@ -19,8 +19,8 @@ mount -t tmpfs tmpfs /run
 mkdir -p /run/lab/debian /run/lab/plugins /run/lab/programs /run/lab/stopped
 mount --bind "$DEBIAN_ROOT" /run/lab/debian
 mount --bind "$CNI_PLUGINS" /run/lab/plugins
-IFS=: read -r -a programs <<<"$PROGRAMS"
-for program in "${programs[@]}"; do
+IFS=: read -r -a paths <<<"$PROGRAMS"
+for program in "${paths[@]}"; do
   touch "/run/lab/programs/${program##*/}"
   mount --bind "$program" "/run/lab/programs/${program##*/}"
 done
@@ -94,8 +94,8 @@ keep() {
 export PATH=/run/lab/programs:/run/lab/debian/usr/bin:/run/lab/debian/usr/sbin:$PATH
 keep containerd containerd --config /var/lib/lab/containerd.toml &
 keep kube-proxy kube-proxy --config=/var/lib/lab/kube-proxy.yaml &
-read -r -a router_flags <<<"$ROUTER_FLAGS"
-keep kube-router kube-router "${router_flags[@]}" &
+read -r -a flags <<<"$ROUTER_FLAGS"
+keep kube-router kube-router "${flags[@]}" &
 until ctr --address /run/containerd/containerd.sock version >/dev/null 2>&1; do
   sleep 0.1
 done
