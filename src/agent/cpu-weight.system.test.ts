@@ -26,14 +26,16 @@ function openWeight(version: 1 | 2, pod: string, initial: number): { weight: Cpu
   return { weight: new CpuWeight({ warn: () => undefined }, root), read: () => Number(readFileSync(path, "utf8")) };
 }
 
+// Kubernetes reads 358 shares, or the weight 14, as a request of about 350m.
 test.each([
-  [1, `kubepods/burstable/pod${UID}`, 102, [102, 2048, 21_504, 21_504, 205_824]],
-  [2, `kubepods.slice/kubepods-pod${UID.replaceAll("-", "_")}.slice`, 4, [4, 200, 2100, 2100, 10_000]],
-  [2, "system.slice", 100, [100, 100, 100, 100, 100]],
+  [1, `kubepods/burstable/pod${UID}`, 102, [102, 358, 5222, 614, 51_302, 102]],
+  [1, `kubepods/burstable/pod${UID}`, 1024, [1024, 1024, 5222, 1024, 51_302, 1024]],
+  [2, `kubepods.slice/kubepods-pod${UID.replaceAll("-", "_")}.slice`, 4, [4, 14, 200, 24, 1957, 4]],
+  [2, "system.slice", 100, [100, 100, 100, 100, 100, 100]],
 ] as const)("cgroup v%i, %s", (version, pod, initial, expected) => {
   const { weight, read } = openWeight(version, pod, initial);
-  const weights = [0, 1, 20, 2, 200].map((engineCount) => {
-    weight.raiseFor(engineCount);
+  const weights = [0, 1, 20, 2, 200, 0].map((engineCount) => {
+    weight.adjustFor(engineCount);
     return read();
   });
   expect(weights).toEqual(expected);

@@ -1,9 +1,9 @@
 /**
- * Gives the agent's pod the CPU weight of one CPU for the agent and one for each engine.
+ * Gives the agent's pod the CPU weight of a request of 100m for the agent and 250m for each engine.
  *
  * The kubelet derives the weight from the pod's request, whatever the number of VMs. On a saturated node a busy engine would then
- * miss its heartbeats, and its peer would fail over. A request of that size would keep other pods off the node although most
- * engines are idle; a weight costs nothing while they are.
+ * miss its heartbeats, and its peer would fail over. The weight must stay small all the same: from Kubernetes 1.36 on, the kubelet
+ * reports it as the pod's actual request, and the scheduler keeps that much free.
  */
 import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -11,16 +11,26 @@ import { findCpuGroups } from "../monitoring/agent/cpu-group.ts";
 import { parsePodUid, readProcText } from "../platform/linux/linux-process.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 
-/** By cgroup version. */
+const AGENT_MILLICORES = 100;
+const ENGINE_MILLICORES = 250;
+const SHARES_MAX = 262_144;
+
+/** By cgroup version, with the kubelet's conversion from CPU shares. */
 const WEIGHTS = {
-  1: { file: "cpu.shares", perCpu: 1024, max: 262_144 },
-  2: { file: "cpu.weight", perCpu: 100, max: 10_000 },
+  1: { file: "cpu.shares", fromShares: (shares: number): number => shares },
+  2: {
+    file: "cpu.weight",
+    fromShares: (shares: number): number => 1 + Math.floor(((shares - 2) * 9999) / (SHARES_MAX - 2)),
+  },
 } as const;
 
 export class CpuWeight {
   readonly #log: Pick<Log, "warn">;
   /** Undefined outside a pod, where the engines share a cgroup with their VMs, and after a failure. */
   #target: ((typeof WEIGHTS)[1 | 2] & { readonly path: string }) | undefined;
+  /** The last weight that the kubelet or systemd has set, and the last one of this agent. */
+  #requested = 0;
+  #written: number | undefined;
 
   constructor(log: Pick<Log, "warn">, proc = "/proc") {
     this.#log = log;
@@ -31,16 +41,20 @@ export class CpuWeight {
     }
   }
 
-  /** Never lowers the weight, which may come from a large request. Call it regularly: systemd resets it when it reloads. */
-  raiseFor(engineCount: number): void {
+  /** Stays at or above the weight of the pod's request. Call it regularly: systemd resets it when it reloads. */
+  adjustFor(engineCount: number): void {
     if (this.#target === undefined) {
       return;
     }
-    const { path, perCpu, max } = this.#target;
-    const weight = Math.min(max, perCpu * (1 + engineCount));
+    const { path, fromShares } = this.#target;
+    const shares = Math.floor(((AGENT_MILLICORES + ENGINE_MILLICORES * engineCount) * 1024) / 1000);
+    const current = Number(readProcText(path) ?? 0);
+    this.#requested = current === this.#written ? this.#requested : current;
+    const weight = Math.max(this.#requested, engineCount === 0 ? 0 : fromShares(Math.min(shares, SHARES_MAX)));
     try {
-      if (engineCount > 0 && Number(readProcText(path)) < weight) {
+      if (current !== weight) {
         writeFileSync(path, String(weight));
+        this.#written = weight;
       }
     } catch (error) {
       this.#target = undefined;

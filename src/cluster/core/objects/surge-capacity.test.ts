@@ -40,3 +40,9 @@ test("sidecars and overhead add to a pod, and other init containers count only i
   const spec = { containers: [requesting("1", "1Mi")], initContainers: [sidecar, requesting("1", "8Mi")] };
   expect(readPodRequests(pod({ ...spec, overhead: { cpu: "300m" } }))).toMatchObject({ cpu: 1.5, memory: 8 * 2 ** 20 });
 });
+
+test("the CPU that the kubelet reports for an agent with engines counts, as it does for the scheduler", () => {
+  const busy = { ...agent, status: requesting("600m", "256Mi") };
+  expect(listFullNodes(busy, guest("1250m", "1Gi"))).toEqual([]);
+  expect(listFullNodes(busy, guest("1301m", "1Gi"))).toEqual(["node-a (cpu)"]);
+});

@@ -17,6 +17,8 @@ export type RequestingPod = {
     readonly overhead?: Quantities;
     readonly resources?: { readonly requests?: Quantities };
   };
+  /** From Kubernetes 1.36 on, what the pod's cgroup has. An agent raises its CPU weight for its engines. */
+  readonly status?: { readonly resources?: { readonly requests?: Quantities } };
 };
 
 export type AllocatableNode = {
@@ -37,14 +39,14 @@ const readAmount = (quantities: Quantities | undefined, resource: Resource): num
   parseQuantity(quantities?.[resource] ?? "") ?? 0;
 
 /** Sums the requests as the scheduler does. */
-export function readPodRequests({ metadata: { labels = {} }, spec = {} }: RequestingPod): PodRequests {
+export function readPodRequests({ metadata: { labels = {} }, spec = {}, status }: RequestingPod): PodRequests {
   const { nodeName = "", containers = [], initContainers = [], overhead, resources } = spec;
   const isSidecar = ({ restartPolicy }: Container): boolean => restartPolicy === "Always";
   const count = (resource: Resource): number => {
     const of = (container: Container): number => readAmount(container.resources?.requests, resource);
     const running = [...containers, ...initContainers.filter(isSidecar)].reduce((sum, each) => sum + of(each), 0);
     const own = Math.max(running, ...initContainers.map(of), readAmount(resources?.requests, resource));
-    return own + readAmount(overhead, resource);
+    return Math.max(own + readAmount(overhead, resource), readAmount(status?.resources?.requests, resource));
   };
   const component = labels["app.kubernetes.io/name"] === "twinrun" ? labels["app.kubernetes.io/component"] : undefined;
   return { node: nodeName, component, cpu: count("cpu"), memory: count("memory"), pods: 1 };
