@@ -1,4 +1,5 @@
 /** The virt-launcher pod of a VMI, as virt-controller of KubeVirt (1.6 and later, not root) makes it; pure. */
+import { dirname } from "node:path";
 import {
   type HookSidecar,
   type OwnerReference,
@@ -14,6 +15,7 @@ import {
   podPaths,
   readMemoryBytes,
 } from "./vmi.ts";
+import { busyboxImage } from "../image-store.ts";
 import { encodeCpuAffinity, encodeCpuSelector } from "./cpu-scheduling.ts";
 import { encodeTscLabels, hintOf } from "./topology-hints.ts";
 import { listNetworkSelections } from "./interfaces.ts";
@@ -241,24 +243,37 @@ function planKernelBoot({ spec }: Vmi, isLimited: boolean): object[] {
   ];
 }
 
-/** KubeVirt mounts the image's file where the launcher looks for it; the lab copies it. There is one in /disk. */
+/**
+ * KubeVirt mounts the image's file where the launcher looks for it; the lab copies it. There is one in /disk. As in KubeVirt, the
+ * image needs no program, because the first container provides one.
+ */
 function planContainerDisks({ spec }: Vmi, isLimited: boolean): object[] {
   const limits = { cpu: "100m", memory: "64M" };
-  return (spec.volumes ?? []).flatMap(({ name, containerDisk }) =>
+  const busybox = "/var/run/kubevirt-bin/busybox";
+  const common = {
+    imagePullPolicy: "IfNotPresent",
+    resources: isLimited ? { limits, requests: limits } : {},
+    securityContext: { ...dropAll, capabilities: { drop: ["ALL"] } },
+    volumeMounts: [
+      { name: "container-disks", mountPath: podPaths.containerDisks },
+      { name: "virt-bin-share-dir", mountPath: dirname(busybox) },
+    ],
+  };
+  const disks = (spec.volumes ?? []).flatMap(({ name, containerDisk }) =>
     containerDisk === undefined
       ? []
-      : [
-          {
-            name: `volume${name}`,
-            image: containerDisk.image,
-            imagePullPolicy: containerDisk.imagePullPolicy ?? "IfNotPresent",
-            command: ["/bin/busybox", "sh", "-ec", `/bin/busybox cp /disk/* ${containerDiskPathOf(spec, name)}`],
-            resources: isLimited ? { limits, requests: limits } : {},
-            securityContext: { ...dropAll, capabilities: { drop: ["ALL"] } },
-            volumeMounts: [{ name: "container-disks", mountPath: podPaths.containerDisks }],
-          },
-        ],
+      : {
+          ...common,
+          name: `volume${name}`,
+          image: containerDisk.image,
+          imagePullPolicy: containerDisk.imagePullPolicy ?? common.imagePullPolicy,
+          command: [busybox, "sh", "-ec", `${busybox} cp /disk/* ${containerDiskPathOf(spec, name)}`],
+        },
   );
+  const command = ["/bin/busybox", "cp", "/bin/busybox", busybox];
+  return disks.length === 0
+    ? []
+    : [{ ...common, name: "container-disk-binary", image: busyboxImage, command }, ...disks];
 }
 
 function planVolumes(vmi: Vmi): object[] {
@@ -268,6 +283,7 @@ function planVolumes(vmi: Vmi): object[] {
     "sockets",
     "ephemeral-disks",
     "container-disks",
+    "virt-bin-share-dir",
     "libvirt-runtime",
     "hook-sidecar-sockets",
   ];
