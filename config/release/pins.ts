@@ -16,8 +16,10 @@ export function readEtcdImage(chart = join(checkout, "charts/twinrun")): string 
 }
 
 /** The value of a variable at the top of prepare-host.sh: a tag, or a URL that ends with one. */
-export function readHostPin(name: "k3s_version" | "multus_version" | "kubevirt" | "cdi"): string {
-  const script = readFileSync(join(checkout, "config/bundle/prepare-host.sh"), "utf8");
+export function readHostPin(
+  name: "k3s_version" | "multus_version" | "kubevirt" | "cdi",
+  script = readFileSync(join(checkout, "config/bundle/prepare-host.sh"), "utf8"),
+): string {
   return present(new RegExp(`^${name}=(.+)$`, "m").exec(script)?.[1], `${name} in prepare-host.sh`);
 }
 

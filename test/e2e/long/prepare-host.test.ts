@@ -5,13 +5,13 @@
 import { afterAll, beforeAll, describe, expect, jest, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseEnv } from "node:util";
+import { readHostPin } from "../../../config/release/pins.ts";
 import { resolveRelease } from "../../../config/release/tags.ts";
 import { findProxy } from "../../../src/platform/net/proxy.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import type { DebianHost } from "../../lab/debian/host.ts";
 import { createK3sSite, type K3sSite } from "../../lab/debian/k3s/k3s-site.ts";
 import { helmDefinitions, multusDefinitions } from "../../lab/debian/k3s/manifests.ts";
-import { readHostPin } from "../../lab/debian/k3s/pins.ts";
 import { clusterToken, dataPath, helperImage } from "../../lab/debian/k3s/settings.ts";
 import { gatewayAddress, proxyPort } from "../../lab/debian/network.ts";
 import { runCommand } from "../../lab/hosts.ts";

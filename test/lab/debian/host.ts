@@ -4,7 +4,7 @@
  * Each boot has a new boot ID, network namespace and /run. The disk stays, and a power loss drops nothing that was written to it.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { closeSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../../src/lib/assert.ts";
@@ -41,10 +41,17 @@ export class DebianHost {
   readonly #options: DebianHostOptions;
   #boot: Boot | undefined;
 
-  /** Writes what Debian's installer would: the name, the management port and the file systems. The host is off. */
+  /** The host is off. */
   constructor(options: DebianHostOptions) {
     this.#options = options;
-    const { name, directory, volumes } = options;
+    this.installDebian();
+  }
+
+  /** Empties the disk, and writes what Debian's installer would: the name, the management port and the file systems. */
+  installDebian(): void {
+    assert(this.#boot === undefined, `${this.name} is off`);
+    const { name, directory, volumes } = this.#options;
+    rmSync(directory, { recursive: true, force: true });
     const files = {
       "/etc/hostname": [name],
       "/etc/hosts": ["127.0.0.1 localhost", `127.0.1.1 ${name}`],

@@ -1,6 +1,6 @@
 /**
  * The controllers that k3s and config/bundle/prepare-host.sh bring, as one process on the site's gateway: k3s's controllers for Helm and for
- * etcd's members, local-path, and the lab's KubeVirt and CDI. Each add-on appears only when the script has asked for it.
+ * etcd's members, CoreDNS, local-path, and the lab's KubeVirt and CDI. Each add-on appears only when the script has asked for it.
  *
  * It prints each new state of the ProtectedVMs as a line of JSON, because the test has no route to the site.
  *
@@ -10,9 +10,11 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
+import { readHostPin } from "../../../../config/release/pins.ts";
 import { present } from "../../../../src/lib/assert.ts";
 import { ApiClient, applyPatch } from "../../kubernetes/api-client.ts";
 import type { Certificate } from "../../kubernetes/certificates.ts";
+import { deployClusterDns } from "../../kubernetes/cluster-dns.ts";
 import { openControlPlaneCertificates, writeKubeconfigFile } from "../../kubernetes/control-plane-certificates.ts";
 import { startKubevirt } from "../../kubernetes/kubevirt/lab-kubevirt.ts";
 import type { LauncherImage } from "../../kubernetes/kubevirt/launcher-image.ts";
@@ -26,7 +28,6 @@ import {
   multusDefinitions,
   type MultusValues,
 } from "./manifests.ts";
-import { readHostPin } from "./pins.ts";
 import { localUrl } from "./server.ts";
 import { storagePath } from "./settings.ts";
 
@@ -66,7 +67,8 @@ const definitionsPath = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions
 const appsPath = "/apis/apps/v1/namespaces/kube-system";
 const available = { status: { conditions: [{ type: "Available", status: "True" }] } };
 
-async function runLocalPath(): Promise<void> {
+async function runDnsAndLocalPath(): Promise<void> {
+  await retry(() => deployClusterDns(admin).then(() => true));
   await apply(`${appsPath}/deployments`, [localPathDeployment]);
   const localPath = { className: k3sStorageClass, directory: storagePath };
   await new LabStorage(admin, (node, path) => path.replace(storagePath, storagePaths[node] ?? ""), localPath).start();
@@ -136,4 +138,10 @@ async function printProtectedVms(): Promise<never> {
 }
 
 spawn("setpriv", ["--pdeathsig", "KILL", process.execPath, ...listBalancerArguments()], { stdio: "inherit" });
-await Promise.all([runLocalPath(), runHelmController(), runMemberController(), runKubevirt(), printProtectedVms()]);
+await Promise.all([
+  runDnsAndLocalPath(),
+  runHelmController(),
+  runMemberController(),
+  runKubevirt(),
+  printProtectedVms(),
+]);

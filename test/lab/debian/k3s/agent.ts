@@ -1,4 +1,4 @@
-/** The agent's half of the stand-in for k3s: containerd, the pod network, the kubelet and kube-proxy. */
+/** The agent's half of the stand-in for k3s: containerd, the pod network, the kubelet, kube-proxy and the controller for NetworkPolicies. */
 import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,8 +8,13 @@ import { primaryPlan } from "../../kubernetes/addresses.ts";
 import type { ApiClient } from "../../kubernetes/api-client.ts";
 import type { LabCa } from "../../kubernetes/certificates.ts";
 import { writeKubeconfigFile } from "../../kubernetes/control-plane-certificates.ts";
-import { busyboxImage } from "../../kubernetes/image-store.ts";
-import { kubeletConfig, networkConfig, proxyConfig } from "../../kubernetes/node.ts";
+import {
+  encodeContainerdConfig,
+  kubeletConfig,
+  listRouterArguments,
+  networkConfig,
+  proxyConfig,
+} from "../../kubernetes/node.ts";
 import { debianHostNames, managementAddressOf } from "../network.ts";
 import { retry, startComponent } from "./components.ts";
 import { localUrl } from "./server.ts";
@@ -22,20 +27,12 @@ const labPath = "/var/lib/lab";
 const specPath = `${agentPath}/etc/runtime-spec.json`;
 const socketPath = "/run/k3s/containerd/containerd.sock";
 
-const containerdConfig = `version = 2
-root = "${agentPath}/containerd"
-state = "${dirname(socketPath)}"
-[grpc]
-  address = "${socketPath}"
-[plugins."io.containerd.grpc.v1.cri"]
-  sandbox_image = "${busyboxImage}"
-  restrict_oom_score_adj = true
-  disable_apparmor = true
-[plugins."io.containerd.grpc.v1.cri".cni]
-  bin_dir = "${dataPath}/data/cni"
-  conf_dir = "${agentPath}/etc/cni/net.d"
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-  runtime_type = "io.containerd.runc.v2"
+const containerdConfig = `${encodeContainerdConfig({
+  root: `${agentPath}/containerd`,
+  socket: socketPath,
+  cniPrograms: `${dataPath}/data/cni`,
+  cniConfigs: `${agentPath}/etc/cni/net.d`,
+})}
   base_runtime_spec = "${specPath}"
   options = { SystemdCgroup = true }
 `;
@@ -121,6 +118,13 @@ async function startPodNetwork({ address, port }: K3sSettings, ca: LabCa): Promi
   const own = { ...plugins[0], mtu: 1450 };
   writeFile(`${agentPath}/etc/cni/net.d/10-flannel.conflist`, { ...config, plugins: [own] });
   writeFile(`${labPath}/00-multus.conflist`, { ...config, plugins: [own, plugins[1]] });
+}
+
+/** It needs its Node. */
+export async function startPolicyController({ node }: K3sSettings, ca: LabCa): Promise<void> {
+  const certificate = await ca.issue({ name: "client-k3s-controller", subject: "/O=system:masters/CN=kube-router" });
+  const kubeconfigPath = writeKubeconfigFile(`${agentPath}/k3scontroller.kubeconfig`, node, localUrl, certificate);
+  startComponent("kube-router", listRouterArguments(node, kubeconfigPath));
 }
 
 /** Sets k3s's role labels, and the storage capacity that the kubelet cannot detect in the lab. */

@@ -6,6 +6,7 @@ import { type ChildProcess, spawn, type StdioOptions } from "node:child_process"
 import { once } from "node:events";
 import { mkdirSync, readFileSync, realpathSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { readHostPin } from "../../../../config/release/pins.ts";
 import { present } from "../../../../src/lib/assert.ts";
 import {
   type ControlPlaneCertificates,
@@ -19,7 +20,6 @@ import { gatewayAddress } from "../network.ts";
 import { createSite, type Site } from "../site.ts";
 import { writeLabBundle } from "./lab-bundle.ts";
 import { publishedManifests } from "./manifests.ts";
-import { readHostPin } from "./pins.ts";
 import { helperImage, sharedNames, storagePath } from "./settings.ts";
 
 const checkout = join(import.meta.dirname, "../../../..");
@@ -77,8 +77,11 @@ export class K3sSite {
     writeFileSync(this.#pathOf("refused"), "");
     writeFileSync(this.#pathOf("get.k3s.io/index"), readOwn("install.sh"));
     this.publishK3s(readHostPin("k3s_version"));
-    for (const [address, items] of Object.entries(publishedManifests)) {
-      writeFileSync(this.#pathOf(address), JSON.stringify({ apiVersion: "v1", kind: "List", items }));
+    for (const [url, items] of Object.entries(publishedManifests)) {
+      writeFileSync(
+        this.#pathOf(url.replace("https://", "")),
+        JSON.stringify({ apiVersion: "v1", kind: "List", items }),
+      );
     }
     renameSync(writeBusyboxArchive(site.directory, helperImage), this.#pathOf(helperImage));
   }

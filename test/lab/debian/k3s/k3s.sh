@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stand-in for the k3s command. Its programs are those of upstream Kubernetes and Debian, which the lab shares in /opt/k3s.
+# Stand-in for the k3s command. Its programs are the upstream ones of its parts, which the lab shares in /opt/k3s.
 # The lab's internet serves it as each release of k3s, with that version in the output of --version.
 set -eu
 export PATH="/opt/k3s/bin:/opt/k3s/debian/usr/bin:/opt/k3s/debian/usr/sbin:$PATH"

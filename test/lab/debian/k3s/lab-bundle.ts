@@ -1,6 +1,6 @@
 /**
  * A bundle with the files of config/bundle, and with the checkout as its kubectl plugin. It takes a second, where `make bundle` takes
- * ten minutes. test/e2e/long/first-hour.test.ts tests the real one.
+ * ten minutes. test/e2e/long/debian-guide.test.ts installs the real one.
  */
 import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,7 +1,7 @@
 /** The objects that k3s and the add-ons of config/bundle/prepare-host.sh bring into the lab's cluster. */
+import { readHostPin } from "../../../../config/release/pins.ts";
 import { busyboxImage } from "../../kubernetes/image-store.ts";
 import { customResourceDefinitions, defineResources } from "../../kubernetes/kubevirt/custom-resources.ts";
-import { readHostPin } from "./pins.ts";
 
 const listDefinitions = (group: RegExp): readonly object[] =>
   customResourceDefinitions.filter((each) => group.test((each as { spec: { group: string } }).spec.group));
@@ -12,7 +12,7 @@ export const multusDefinitions = listDefinitions(/^k8s.cni/);
 
 const cdiRelease = readHostPin("cdi");
 
-/** By their address on the lab's internet. */
+/** By their URL. */
 export const publishedManifests: Readonly<Record<string, readonly object[]>> = {
   [`${readHostPin("kubevirt")}/kubevirt-operator.yaml`]: [buildNamespace("kubevirt"), ...listDefinitions(/^kubevirt/)],
   [`${cdiRelease}/cdi-operator.yaml`]: [

@@ -1,7 +1,7 @@
 /**
  * Stand-in for `k3s server` and `k3s agent` on a Debian host: upstream Kubernetes with k3s's flags, paths and etcd timing.
  *
- * It has no Traefik, CoreDNS, network policies or tunnel. k3s's controllers for Helm and local-path are in add-ons.ts.
+ * It has no Traefik or tunnel. CoreDNS and k3s's controllers for the whole cluster are in add-ons.ts.
  */
 import { existsSync, mkdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,7 +9,7 @@ import { runCommand } from "../../hosts.ts";
 import { ApiClient } from "../../kubernetes/api-client.ts";
 import { LabCa } from "../../kubernetes/certificates.ts";
 import { openControlPlaneCertificates } from "../../kubernetes/control-plane-certificates.ts";
-import { labelNode, startAgent } from "./agent.ts";
+import { labelNode, startAgent, startPolicyController } from "./agent.ts";
 import { listBalancerArguments, retry, startComponent } from "./components.ts";
 import { localUrl, startServer } from "./server.ts";
 import { clusterToken, dataPath, readSettings, sharedNames } from "./settings.ts";
@@ -42,8 +42,10 @@ if (!hasApiServer) {
 }
 const admin = new ApiClient(localUrl, certificates.admin);
 await retry(() => admin.exists("/readyz"));
-await startAgent(settings, LabCa.open(pkiPath, "ca", agentPath));
+const agentCa = LabCa.open(pkiPath, "ca", agentPath);
+await startAgent(settings, agentCa);
 runCommand(["systemd-notify", "--ready"]);
 if (hasPods) {
   await labelNode(settings, admin);
+  await startPolicyController(settings, agentCa);
 }
