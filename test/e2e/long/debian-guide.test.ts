@@ -3,7 +3,7 @@
  * never reconnects. Nobody helps the site to recover. k3s, Multus, local-path and KubeVirt are stand-ins (test/lab/debian/k3s).
  */
 import { afterAll, beforeAll, expect, jest } from "@jest/globals";
-import { readEtcdImage } from "../../../config/release/pins.ts";
+import { extractVersion, readEtcdImage } from "../../../config/release/pins.ts";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { parseQuantity } from "../../../src/lib/quantity.ts";
@@ -210,7 +210,7 @@ describeOnCluster(import.meta.filename)("the page for two servers, on Debian", (
     const bundled = (await a.run("cut -d' ' -f1 bundle/images.txt")).split("\n");
     expect(bundled).toEqual(expect.arrayContaining(images.split(" ")));
     const versions = (await etcdctl("endpoint status --cluster --write-out json")).match(/(?<="version":")[^"]+/g);
-    expect(versions).toEqual([a, b, witness].map(() => readEtcdImage().replace(/.*:v?/, "")));
+    expect(versions).toEqual([a, b, witness].map(() => extractVersion(readEtcdImage())));
   });
 
   step("pods resolve a Service's name, and a policy lets only the quorum connect to etcd", async () => {
