@@ -271,7 +271,7 @@ describeOnCluster(import.meta.filename)("the page for two servers, on Debian", (
     await replaceHost(b);
     await joinCluster(b, present(readCommands(2)[1], "the line for node-b"));
     await lab.disconnectInternet();
-    log(await run(a, `exec 2>&1\n${restore}`));
+    log(await run(a, `exec 2>&1\n${restore} --yes`));
     await waitUntil(
       "all three members run",
       async () => (await a.run(check ?? "")).match(/1\/1 +Running/g)?.length === 3,
