@@ -94,13 +94,14 @@ async function runHelmController(): Promise<void> {
 
 /** As in k3s, the deletion of a Node removes its member of the cluster's etcd. */
 async function runMemberController(): Promise<never> {
-  for (let earlier: readonly string[] = []; ; await sleep(1_000)) {
+  for (let earlier: readonly string[] = []; ;) {
     const { items } = (await read("/api/v1/nodes")) as { items: readonly { metadata: { name: string } }[] };
     const nodes = debianHostNames.filter((host) => items.some(({ metadata }) => metadata.name === host));
     for (const deleted of earlier.filter((name) => !nodes.some((node) => node === name))) {
       await retry(() => removeMember(managementAddressOf(present(nodes[0], "a node")), deleted));
     }
     earlier = nodes;
+    await sleep(1_000);
   }
 }
 
