@@ -1,6 +1,7 @@
 /**
- * docs/guides/two-servers.md on Debian hosts, with the output of `make bundle`. Then what happens to real servers, under a client that
- * never reconnects. Nobody helps the site to recover. k3s, Multus, local-path and KubeVirt are stand-ins (test/lab/debian/k3s).
+ * docs/guides/two-servers.md on Debian hosts, with the output of `make bundle`. Then what happens to real servers, under a client
+ * that never reconnects. Nobody helps the site to recover. k3s, Multus, local-path and KubeVirt are stand-ins
+ * (test/lab/debian/k3s).
  */
 import { afterAll, beforeAll, expect, jest } from "@jest/globals";
 import { extractVersion, readEtcdImage } from "../../../config/release/pins.ts";

@@ -191,8 +191,8 @@ describeOnCluster(import.meta.filename)("prepare-host.sh on Debian", () => {
 
     test("an agent with a mistyped token fails too, although its k3s tries forever", async () => {
       // Shortens the script's limits.
-      await b.writeFile("/root/sooner/timeout", '#!/bin/sh\nshift\nexec /usr/bin/timeout 20 "$@"\n', "755");
-      const line = `PATH=/root/sooner:$PATH K3S_TOKEN=wrong ${server.replace("server", "agent")}`;
+      await b.writeFile("sooner/timeout", '#!/bin/sh\nshift\nexec /usr/bin/timeout 20 "$@"\n', "755");
+      const line = `PATH=$PWD/sooner:$PATH K3S_TOKEN=wrong ${server.replace("server", "agent")}`;
       await expect(b.run(line)).rejects.toThrow(/not authorized.*k3s has not started/s);
     });
 

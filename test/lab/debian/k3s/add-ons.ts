@@ -1,6 +1,7 @@
 /**
- * The controllers that k3s and config/bundle/prepare-host.sh bring, as one process on the site's gateway: k3s's controllers for Helm and for
- * etcd's members, CoreDNS, local-path, and the lab's KubeVirt and CDI. Each add-on appears only when the script has asked for it.
+ * The controllers that k3s and config/bundle/prepare-host.sh bring, as one process on the site's gateway: k3s's controllers for
+ * Helm and for etcd's members, CoreDNS, local-path, and the lab's KubeVirt and CDI.
+ * Each add-on appears only when the script has asked for it.
  *
  * It prints each new state of the ProtectedVMs as a line of JSON, because the test has no route to the site.
  *

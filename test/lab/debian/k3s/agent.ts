@@ -1,4 +1,4 @@
-/** The agent's half of the stand-in for k3s: containerd, the pod network, the kubelet, kube-proxy and the controller for NetworkPolicies. */
+/** The agent's half of the stand-in for k3s: containerd, the pod network, the kubelet, kube-proxy and kube-router. */
 import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
