@@ -26,11 +26,11 @@ function openWeight(version: 1 | 2, pod: string, initial: number): { weight: Cpu
   return { weight: new CpuWeight({ warn: () => undefined }, root), read: () => Number(readFileSync(path, "utf8")) };
 }
 
-// Kubernetes reads 358 shares, or the weight 14, as a request of about 350m.
+// Kubernetes reads 665 shares, or the weight 26, as a request of about 650m.
 test.each([
-  [1, `kubepods/burstable/pod${UID}`, 102, [102, 358, 5222, 614, 51_302, 102]],
-  [1, `kubepods/burstable/pod${UID}`, 1024, [1024, 1024, 5222, 1024, 51_302, 1024]],
-  [2, `kubepods.slice/kubepods-pod${UID.replaceAll("-", "_")}.slice`, 4, [4, 14, 200, 24, 1957, 4]],
+  [1, `kubepods/burstable/pod${UID}`, 102, [102, 665, 5529, 921, 51_609, 102]],
+  [1, `kubepods/burstable/pod${UID}`, 1024, [1024, 1024, 5529, 1024, 51_609, 1024]],
+  [2, `kubepods.slice/kubepods-pod${UID.replaceAll("-", "_")}.slice`, 4, [4, 26, 211, 36, 1969, 4]],
   [2, "system.slice", 100, [100, 100, 100, 100, 100, 100]],
 ] as const)("cgroup v%i, %s", (version, pod, initial, expected) => {
   const { weight, read } = openWeight(version, pod, initial);

@@ -1,5 +1,5 @@
 /**
- * Gives the agent's pod the CPU weight of a request of 100m for the agent and 250m for each engine.
+ * Gives the agent's pod the CPU weight of a request of 400m, and 250m more for each engine.
  *
  * The kubelet derives the weight from the pod's request, whatever the number of VMs. On a saturated node a busy engine would then
  * miss its heartbeats, and its peer would fail over. The weight must stay small all the same: from Kubernetes 1.36 on, the kubelet
@@ -11,7 +11,7 @@ import { findCpuGroups } from "../monitoring/agent/cpu-group.ts";
 import { parsePodUid, readProcText } from "../platform/linux/linux-process.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 
-const AGENT_MILLICORES = 100;
+const BASE_MILLICORES = 400;
 const ENGINE_MILLICORES = 250;
 const SHARES_MAX = 262_144;
 
@@ -47,7 +47,7 @@ export class CpuWeight {
       return;
     }
     const { path, fromShares } = this.#target;
-    const shares = Math.floor(((AGENT_MILLICORES + ENGINE_MILLICORES * engineCount) * 1024) / 1000);
+    const shares = Math.floor(((BASE_MILLICORES + ENGINE_MILLICORES * engineCount) * 1024) / 1000);
     const current = Number(readProcText(path) ?? 0);
     this.#requested = current === this.#written ? this.#requested : current;
     const weight = Math.max(this.#requested, engineCount === 0 ? 0 : fromShares(Math.min(shares, SHARES_MAX)));

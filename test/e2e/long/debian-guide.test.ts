@@ -236,7 +236,7 @@ describeOnCluster(import.meta.filename)("the page for two servers, on Debian", (
     await connect();
   });
 
-  step("the scheduler counts a quarter of a CPU for the VM's engine", async () => {
+  step("the scheduler counts less than one CPU for an agent with an engine", async () => {
     const agents =
       "--selector app.kubernetes.io/component=agent --output jsonpath='{.items[*].status.resources.requests.cpu}'";
     const readCpus = async (): Promise<number[]> =>
@@ -246,7 +246,7 @@ describeOnCluster(import.meta.filename)("the page for two servers, on Debian", (
       return reported.every((each) => each > 0.1) && reported;
     });
     // cgroup v2 rounds the weight down.
-    expect(cpus).toEqual([a, b].map(() => expect.closeTo(0.35, 1)));
+    expect(cpus).toEqual([a, b].map(() => expect.closeTo(0.65, 1)));
   });
 
   step("each server loses power while it has the primary", async () => {
