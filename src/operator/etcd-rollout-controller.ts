@@ -1,5 +1,5 @@
 /** etcd rollout controller: replaces outdated members of the chart's etcd one at a time. Runs only on the leader. */
-import { findCondition, isTerminating, type Pod } from "../cluster/core/objects/cluster-objects.ts";
+import { findCondition, isTerminating, type Pod, REVISION_LABEL } from "../cluster/core/objects/cluster-objects.ts";
 import { chooseOutdatedMember, type EtcdMember, type EtcdPod, mayHaveEarlierCa } from "./core/etcd-rollout.ts";
 import { readSecretText, type SecretObject } from "../cluster/certificates/ca-secret.ts";
 import type { ValidityPeriod } from "../lib/certificate-expiry.ts";
@@ -25,7 +25,6 @@ type StatefulSet = KubeObject & {
 
 const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=etcd";
 const memberLabel = "twinrun.dev/etcd-member";
-const revisionLabel = "controller-revision-hash";
 const checkEveryMsByDefault = 10_000;
 
 /** Runs until the signal is aborted; never rejects. */
@@ -95,7 +94,7 @@ function readPod(pod: Pod, revision: string | undefined, ca: ValidityPeriod | un
   return {
     name: pod.metadata.name,
     isOutdated:
-      pod.metadata.labels?.[revisionLabel] !== revision ||
+      pod.metadata.labels?.[REVISION_LABEL] !== revision ||
       (ca !== undefined && mayHaveEarlierCa(startedAtMs, ca, Date.now())),
     isFailing: waitsFor !== "ContainerCreating" || readText(container, "state", "terminated", "reason") !== undefined,
     readySinceMs: ready?.status === "True" ? Date.parse(ready.lastTransitionTime ?? "") : undefined,
