@@ -49,7 +49,7 @@ async function describeProblem(reader: ClusterReader, problem: PodProblem): Prom
   };
 }
 
-/** The byte limit cuts off the end, so it leaves room for long lines. */
+/** The byte limit cuts off the end, so it must allow for long lines. */
 const LOG_LIMITS = { tailLines: 40, limitBytes: 262_144 };
 /** A log comes from the pod's node, which may be down. */
 const LOG_TIMEOUT_MS = 10_000;
