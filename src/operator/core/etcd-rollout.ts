@@ -54,7 +54,7 @@ export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: numb
   if (members.some(({ isPending }) => isPending)) {
     return undefined;
   }
-  const pods = members.flatMap(({ pod }) => (pod === undefined ? [] : [pod]));
+  const pods = members.map(({ pod }) => pod).filter((pod) => pod !== undefined);
   const outdated = pods.filter(({ isOutdated }) => isOutdated);
   if (members.every(({ pod }) => isSettled(pod?.readySinceMs, nowMs))) {
     return outdated[0]?.name;
