@@ -239,6 +239,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     await send("POST", "/api/v1/namespaces/twinrun/serviceaccounts", { metadata: { name: "default" } });
     const again = await install([...LINKS, "--timeout", "5m"]);
     expect(again).toMatchObject(ended(1, "Smoke test"));
+    expect(again.errors).toContain("FitNodes");
     expect(again.errors).toContain("is already installed with these values");
     expect({ state: await readState(), values: parse(again.out) as Json }).toEqual(before);
     expect(readHelm("history", "twinrun")).toHaveLength(1);
