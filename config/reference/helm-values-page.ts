@@ -44,13 +44,7 @@ function parseSchema(text: string): JsonSchema {
   return JSON.parse(text, resolve) as JsonSchema;
 }
 
-type StricterDefault = { readonly since: string; readonly default: unknown; readonly earlier: unknown };
-
-const formatStricterDefault = (row: StricterDefault): string =>
-  `${formatValue(row.default)}; ${formatValue(row.earlier)} if installed before ${row.since}`;
-
-export function generateHelmValuesPage(values: string, schemaText: string, stricterText: string): string {
-  const stricter = parse(stricterText) as Readonly<Record<string, StricterDefault>>;
+export function generateHelmValuesPage(values: string, schemaText: string): string {
   const comments = readComments(values);
   const names = [...comments.keys()];
   const defaults = parse(values) as unknown;
@@ -60,8 +54,7 @@ export function generateHelmValuesPage(values: string, schemaText: string, stric
     Object.entries(present(properties, `the schema of ${prefix}`)).flatMap(([key, schema]) => {
       const name = prefix + key;
       const value = (parent as Readonly<Record<string, unknown>>)[key];
-      const row = stricter[name];
-      const formatted = value === undefined ? row && formatStricterDefault(row) : formatValue(value);
+      const formatted = value === undefined ? undefined : formatValue(value);
       const entry = { name, type: formatType(schema), default: formatted, description: comments.get(name) };
       if (!isGroup(name)) {
         return [entry];

@@ -15,11 +15,7 @@ export const REFERENCE_PAGES: Readonly<Record<string, () => string>> = {
   "docs/reference/cli.md": generateCliPage,
   "docs/reference/config-files.md": generateConfigFilesPage,
   "docs/reference/helm-values.md": () =>
-    generateHelmValuesPage(
-      read("charts/twinrun/values.yaml"),
-      read("charts/twinrun/values.schema.json"),
-      read("charts/twinrun/files/stricter-defaults.yaml"),
-    ),
+    generateHelmValuesPage(read("charts/twinrun/values.yaml"), read("charts/twinrun/values.schema.json")),
   "docs/reference/api.md": generateApiPage,
 };
 

@@ -259,149 +259,6 @@ metadata:
     app.kubernetes.io/version: 0.6.0
     helm.sh/chart: twinrun-0.6.0
 ---
-# Source: twinrun/templates/defaults-record.yaml
-# Which stricter defaults this installation has. The next upgrade, the CLI and the console read it.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: twinrun-defaults
-  namespace: "twinrun"
-  labels:
-    app.kubernetes.io/instance: twinrun
-    app.kubernetes.io/managed-by: kustomize
-    app.kubernetes.io/name: twinrun
-    app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: twinrun-0.6.0
-data:
-  settled: |-
-    admissionPolicies.denyHarvesterBackups
-    admissionPolicies.denyPrimaryDeletion
-    admissionPolicies.denyStaleCopies
-    admissionPolicies.requireRequester
-    admissionPolicies.restrictEdits
-    agent.deriveUplinks
-    agent.reserveMemory
-    confirmDecreases
-    extendedStatus
-    guests.allowNetworkLoss
-    guests.followRunStrategy
-    guests.maxReplicasPerNode
-    guests.move
-    guests.namespace
-    guests.shareNewReplicas
-    hook.allowedSidecarImages
-    listenOnIPv6
-    quorum.pair.minCpu
-    useProxy
-    vault.guardGiveBack
-    vault.limitNamespaces
-    vault.lockExtendsRetention
-    vault.requireConsent
-  values: |
-    {
-      "admissionPolicies.denyHarvesterBackups": true,
-      "admissionPolicies.denyPrimaryDeletion": true,
-      "admissionPolicies.denyStaleCopies": true,
-      "admissionPolicies.denyVmDeletion": false,
-      "admissionPolicies.requireRequester": true,
-      "admissionPolicies.restrictEdits": true,
-      "agent.deriveUplinks": true,
-      "agent.metricsPort": 9443,
-      "agent.relaxConntrack": false,
-      "agent.reserveMemory": true,
-      "confirmDecreases": true,
-      "detectWindowsDisks": false,
-      "extendedStatus": true,
-      "guests.allowNetworkLoss": false,
-      "guests.cdDrive": false,
-      "guests.durableCommits": false,
-      "guests.followRunStrategy": true,
-      "guests.isolateNeededHosts": true,
-      "guests.limitSlowdown": true,
-      "guests.maxReplicasPerNode": 100,
-      "guests.move": true,
-      "guests.moveEitherReplica": false,
-      "guests.namespace": "",
-      "guests.omitOwnerReference": false,
-      "guests.omitReadyWhenStopped": false,
-      "guests.probeHosts": false,
-      "guests.raiseMemoryLimits": false,
-      "guests.shareNewReplicas": false,
-      "guests.switchBack": false,
-      "guests.uniqueHostnames": false,
-      "hook.allowedSidecarImages": [],
-      "listenOnIPv6": true,
-      "quorum.pair.minCpu": "500m",
-      "quorum.tolerations": [
-        {
-          "effect": "NoSchedule",
-          "key": "node-role.kubernetes.io/control-plane",
-          "operator": "Exists"
-        }
-      ],
-      "useProxy": true,
-      "vault.guardGiveBack": true,
-      "vault.limitNamespaces": true,
-      "vault.lockExtendsRetention": true,
-      "vault.requireConsent": true
-    }
-  retained: |
-    {
-      "admissionPolicies.denyVmDeletion": {
-        "default": true,
-        "effect": "renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks"
-      },
-      "agent.relaxConntrack": {
-        "default": true,
-        "effect": "kube-proxy's iptables mode or a firewall can drop the connections of a VM that returns to a node"
-      },
-      "detectWindowsDisks": {
-        "default": true,
-        "effect": "an imported Windows disk gets virtio devices, and does not boot without their drivers"
-      },
-      "guests.durableCommits": {
-        "default": true,
-        "effect": "after a blackout the standby may lack confirmed commits, so only the primary's node boots the VM"
-      },
-      "guests.isolateNeededHosts": {
-        "default": false,
-        "effect": "a host that fails repeatedly is isolated even without a replacement, which leaves its VMs unprotected"
-      },
-      "guests.limitSlowdown": {
-        "default": false,
-        "effect": "a VM that dirties memory too fast is slowed by 50 % at most, and then loses its protection"
-      },
-      "guests.moveEitherReplica": {
-        "default": true,
-        "effect": "an adopted VM stays unprotected while the node of its own volumes is down, even if a third node is eligible"
-      },
-      "guests.omitOwnerReference": {
-        "default": true,
-        "effect": "Velero reports each backup of a template or imported VM as PartiallyFailed"
-      },
-      "guests.omitReadyWhenStopped": {
-        "default": true,
-        "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
-      },
-      "guests.probeHosts": {
-        "default": true,
-        "effect": "clients wait for the whole detection timeout when a host or link fails"
-      },
-      "guests.raiseMemoryLimits": {
-        "default": true,
-        "effect": "a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs"
-      },
-      "guests.switchBack": {
-        "default": true,
-        "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
-      },
-      "guests.uniqueHostnames": {
-        "default": true,
-        "effect": "on OVN-Kubernetes 1.1 to 1.3, a VM's second replica has no network"
-      }
-    }
----
 # Source: twinrun/templates/monitoring/dashboard.yaml
 apiVersion: v1
 kind: ConfigMap
@@ -7583,6 +7440,10 @@ rules:
   - apiGroups: [""]
     resources: [pods, namespaces]
     verbs: [list, watch]
+  # The pods that read CDs. policies/cd-pods.yaml and policies/prober-pods.yaml exclude all others.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [create, delete]
   # A kubelet reports errors of a pod's network and volumes only as events.
   - apiGroups: [""]
     resources: [events]
@@ -7835,11 +7696,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [twinrun-operator]
-    verbs: [get]
-  # They also follow the defaults that the installation retains.
-  - apiGroups: [""]
-    resources: [configmaps]
-    resourceNames: [twinrun-defaults]
     verbs: [get]
 ---
 # Source: twinrun/templates/operator/rbac.yaml
@@ -8158,7 +8014,7 @@ spec:
           # host ports would block a second agent pod during an upgrade.
           ports:
             - { name: heartbeat, containerPort: 7001 }
-            - { name: metrics, containerPort: 9443 }
+            - { name: metrics, containerPort: 7002 }
           resources:
             limits: {}
             requests:
@@ -8184,8 +8040,7 @@ spec:
             - --state-directory=/var/lib/twinrun
             - --quorum-service=twinrun-quorum
             - --heartbeat-port=7001
-            - --metrics=[::]:9443
-            - --no-relax-conntrack
+            - --metrics=[::]:7002
             - --stop-timeout-ms=20000
             - --log-level=info
             - --successor
@@ -8202,7 +8057,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 100000000
           livenessProbe:
-            tcpSocket: { port: 9443 }
+            tcpSocket: { port: 7002 }
             periodSeconds: 20
             # Restarting an agent forces its VMs to resync.
             failureThreshold: 9
@@ -8291,31 +8146,6 @@ spec:
         app.kubernetes.io/part-of: twinrun
         app.kubernetes.io/version: 0.6.0
         helm.sh/chart: twinrun-0.6.0
-      annotations:
-        twinrun.dev/settled-defaults: |-
-          admissionPolicies.denyHarvesterBackups
-          admissionPolicies.denyPrimaryDeletion
-          admissionPolicies.denyStaleCopies
-          admissionPolicies.requireRequester
-          admissionPolicies.restrictEdits
-          agent.deriveUplinks
-          agent.reserveMemory
-          confirmDecreases
-          extendedStatus
-          guests.allowNetworkLoss
-          guests.followRunStrategy
-          guests.maxReplicasPerNode
-          guests.move
-          guests.namespace
-          guests.shareNewReplicas
-          hook.allowedSidecarImages
-          listenOnIPv6
-          quorum.pair.minCpu
-          useProxy
-          vault.guardGiveBack
-          vault.limitNamespaces
-          vault.lockExtendsRetention
-          vault.requireConsent
     spec:
       serviceAccountName: twinrun-operator
       priorityClassName: "system-cluster-critical"
@@ -8326,49 +8156,6 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
-      # Without Helm there is no upgrade guard. This one leaves an older installation's operator running, and stops the rollout.
-      initContainers:
-        - name: check-defaults
-          image: "docker.io/twinrun/twinrun:0.6.0"
-          imagePullPolicy: IfNotPresent
-          args:
-            - src/main/preflight.ts
-            - defaults
-            - --namespace=twinrun
-            - --assumed=admissionPolicies.denyHarvesterBackups@0.3.0
-            - --assumed=admissionPolicies.denyPrimaryDeletion@0.3.0
-            - --assumed=admissionPolicies.requireRequester@0.3.0
-            - --assumed=admissionPolicies.restrictEdits@0.3.0
-            - --assumed=agent.deriveUplinks@0.3.0
-            - --assumed=agent.reserveMemory@0.3.0
-            - --assumed=confirmDecreases@0.3.0
-            - --assumed=extendedStatus@0.2.0
-            - --assumed=guests.allowNetworkLoss@0.2.0
-            - --assumed=guests.followRunStrategy@0.3.0
-            - --assumed=guests.maxReplicasPerNode@0.2.0
-            - --assumed=guests.move@0.2.0
-            - --assumed=guests.namespace@0.3.0
-            - --assumed=guests.shareNewReplicas@0.2.0
-            - --assumed=hook.allowedSidecarImages@0.2.0
-            - --assumed=useProxy@0.2.0
-            - --assumed=vault.guardGiveBack@0.3.0
-            - --assumed=vault.requireConsent@0.2.0
-            - --reverted=agent.relaxConntrack@0.4.0
-            - --reverted=detectWindowsDisks@0.4.0
-            - --reverted=guests.moveEitherReplica@0.4.0
-            - --reverted=guests.uniqueHostnames@0.4.0
-            - --reverted=quorum.tolerations@0.4.0
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources:
-            limits:
-              memory: 512Mi
-            requests:
-              cpu: 50m
-              memory: 160Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
       containers:
         - name: operator
           image: "docker.io/twinrun/twinrun:0.6.0"
@@ -8379,7 +8166,6 @@ spec:
             - src/main/operator.ts
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
-            - --guests-namespace=
             - --hook-image=docker.io/twinrun/twinrun-hook:0.6.0
             - --hook-mode=Sidecar
             - --ports=7100-8099
@@ -8397,32 +8183,12 @@ spec:
             # By default, each of V8's threads keeps the memory that it has freed, and large buffers fragment the heap.
             - { name: MALLOC_ARENA_MAX, value: "1" }
             - { name: MALLOC_MMAP_THRESHOLD_, value: "131072" }
-            - name: TWINRUN_FOLLOW_RUN_STRATEGY
-              value: "true"
-            - name: TWINRUN_ISOLATE_NEEDED_HOSTS
-              value: "true"
-            - name: TWINRUN_RAISE_MEMORY_LIMITS
-              value: "false"
-            - name: TWINRUN_OMIT_READY_WHEN_STOPPED
-              value: "false"
-            - name: TWINRUN_LIMIT_SLOWDOWN
-              value: "true"
-            - name: TWINRUN_DURABLE_COMMITS
-              value: "false"
-            - name: TWINRUN_PROBE_HOSTS
-              value: "false"
-            - name: TWINRUN_OMIT_OWNER_REFERENCE
-              value: "false"
-            - name: TWINRUN_MOVE_EITHER_REPLICA
-              value: "false"
-            - name: TWINRUN_UNIQUE_HOSTNAMES
-              value: "false"
-            - name: TWINRUN_GUARD_GIVE_BACK
-              value: "true"
+            - name: TWINRUN_CD_IMAGE
+              value: "docker.io/twinrun/twinrun:0.6.0"
             - name: TWINRUN_PROBING
               value: >-
                 {
-                  "agentPort": 9443,
+                  "agentPort": 7002,
                   "image": "docker.io/twinrun/twinrun:0.6.0",
                   "pullPolicy": "IfNotPresent",
                   "pullSecrets": [],
@@ -8621,6 +8387,12 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
+        operator: Exists
 ---
 # Source: twinrun/templates/quorum/etcd.yaml
 apiVersion: apps/v1
@@ -8747,6 +8519,12 @@ spec:
       tolerations:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
         operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
@@ -8887,6 +8665,12 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
+        operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
     - apiVersion: v1
@@ -9025,6 +8809,12 @@ spec:
       tolerations:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
         operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
@@ -9218,6 +9008,64 @@ spec:
       messageExpression: "'node ' + variables.node + ' has no replica of this VM'"
       reason: Forbidden
 ---
+# Source: twinrun/templates/policies/cd-pods.yaml
+# RBAC cannot restrict a pod's content. A CD pod may only keep a read-only claim open (src/operator/core/cd/cd-pod.ts).
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-cd-pods
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE]
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+    - name: a-cd-pod
+      expression: request.name.startsWith('twinrun-cd-')
+  variables:
+    - name: container
+      expression: object.spec.containers[0]
+  validations:
+    - expression: >-
+        object.spec.containers.size() == 1 && !has(object.spec.initContainers) && variables.container.image == 'docker.io/twinrun/twinrun:0.6.0'
+        && variables.container.?command.orValue([]) in
+        [['sh', '-c', 'exec sleep infinity </volume/disk.img'], ['sh', '-c', 'exec sleep infinity </dev/volume']]
+        && variables.container.?env.orValue([]).all(each, !each.name.matches('^(ENV|BASH_.*|PATH|LD_.*)$'))
+        && !has(variables.container.envFrom) && !has(variables.container.lifecycle) && !has(variables.container.livenessProbe)
+        && !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) && !has(variables.container.ports)
+        && !has(variables.container.workingDir) && variables.container.terminationMessagePath == '/dev/termination-log'
+      message: >-
+        a CD pod may only sleep, in the image docker.io/twinrun/twinrun:0.6.0;
+        if a webhook rewrites images, set the chart value image to the rewritten name
+      reason: Forbidden
+    - expression: >-
+        !object.spec.?automountServiceAccountToken.orValue(true)
+        && object.spec.?volumes.orValue([]).all(each, each.?persistentVolumeClaim.?readOnly.orValue(false))
+        && variables.container.?volumeMounts.orValue([]).all(each, each.mountPath == '/volume')
+      message: a CD pod must have no token, and no volumes except a read-only claim
+      reason: Forbidden
+    - expression: >-
+        !object.spec.?hostNetwork.orValue(false) && !object.spec.?hostPID.orValue(false) && !object.spec.?hostIPC.orValue(false)
+        && object.spec.?securityContext.?runAsNonRoot.orValue(false)
+        && variables.container.?securityContext.?runAsNonRoot.orValue(true)
+        && !variables.container.?securityContext.?privileged.orValue(false)
+        && !variables.container.?securityContext.?allowPrivilegeEscalation.orValue(true)
+        && variables.container.?securityContext.?capabilities.?add.orValue([]).size() == 0
+      message: a CD pod must have no privileges and no host access
+      reason: Forbidden
+---
 # Source: twinrun/templates/policies/crd-deletion.yaml
 # Blocks deletion of Twinrun's CRDs and namespaces while a VM is protected, because that would tear down its replicas. Evaluated
 # for each GuestPair. failurePolicy is Ignore, because the lookup fails once the CRD is gone.
@@ -9255,7 +9103,7 @@ spec:
     - name: of-twinrun
       expression: >-
         oldObject != null && oldObject.metadata.name in
-        ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev', 'twinrun', 'twinrun-guests']
+        ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev', 'twinrun']
   validations:
     - expression: "false"
       messageExpression: >-
@@ -10090,6 +9938,9 @@ spec:
   matchConditions:
     - name: by-the-operator
       expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+    # cd-pods.yaml restricts these.
+    - name: no-cd-pod
+      expression: "!request.name.startsWith('twinrun-cd-')"
     # agent/reservation.yaml restricts these.
     - name: no-placeholder
       expression: request.namespace != 'twinrun' || !request.name.startsWith('twinrun-reservation-')
@@ -10472,6 +10323,226 @@ spec:
         + object.spec.?vmiName.orValue('') + ' -n ' + request.namespace
       reason: Forbidden
 ---
+# Source: twinrun/templates/policies/vm-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-adopted-vm-data-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  # The lookup fails once the CRD is gone, which must not block the deletion of every namespace and claim.
+  failurePolicy: Ignore
+  paramKind: {"apiVersion":"kubevirt.io/v1","kind":"VirtualMachine"}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [persistentvolumeclaims]
+        operations: [DELETE]
+      - apiGroups: [cdi.kubevirt.io]
+        apiVersions: ["*"]
+        resources: [datavolumes]
+        operations: [DELETE]
+    objectSelector:
+      matchExpressions:
+        - { key: twinrun.dev/allow-delete, operator: NotIn, values: ["true"] }
+  matchConditions:
+    - name: not-deleted-yet
+      expression: oldObject != null && !has(dyn(oldObject).metadata.deletionTimestamp)
+    - name: not-by-twinrun
+      expression: request.userInfo.username != 'system:serviceaccount:twinrun:twinrun-operator'
+  variables:
+    - name: vm
+      expression: dyn(params)
+    - name: target
+      expression: dyn(oldObject).metadata
+    - name: isProtected
+      expression: >-
+        variables.vm.metadata.?annotations[?'twinrun.dev/original'].hasValue()
+        || 'twinrun.dev/protection' in variables.vm.metadata.?finalizers.orValue([])
+        && variables.vm.spec.?recoverFrom.?use.orValue('') != 'Test'
+    - name: hasConsent
+      expression: >-
+        variables.vm.metadata.?labels[?'twinrun.dev/allow-delete'].orValue('') == 'true'
+        || variables.vm.metadata.?annotations[?'twinrun.dev/discard-disks'].orValue('') == 'true'
+        || request.resource.resource != 'namespaces' && dyn(namespaceObject).?status.?phase.orValue('') == 'Terminating'
+    - name: spec
+      expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
+    # The status has the claims that the VM still has, whatever an edit has put into the spec. Other policies deny such edits of a
+    # template or a VirtualMachine.
+    - name: isAttached
+      expression: >-
+        variables.vm.spec.?hardware.?disks.orValue([]).exists(each,
+        each.?claimName.orValue('') == variables.target.name && each.?state.orValue('') != 'Absent')
+        || variables.vm.?status.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') == variables.target.name)
+    # No tool prunes a volume that Twinrun, KubeVirt or CDI has created, and users delete those to replace a lost one.
+    - name: risksData
+      expression: >-
+        request.resource.resource == 'namespaces'
+        || !has(variables.target.ownerReferences) && !variables.target.?labels[?'twinrun.dev/guest'].hasValue()
+        && !variables.spec.?dataVolumeTemplates.orValue([]).exists(each, each.metadata.name == variables.target.name)
+        && (variables.isAttached || variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
+        each.?persistentVolumeClaim.?claimName.orValue(each.?dataVolume.?name.orValue('')) == variables.target.name))
+  validations:
+    - expression: "!variables.isProtected || variables.hasConsent || !variables.risksData"
+      messageExpression: >-
+        'VM ' + string(variables.vm.metadata.name) + ' is protected, and this deletion could lead to the loss of its disks. '
+        + 'End the protection with kubectl twinrun unprotect; or, to delete this ' + request.kind.kind
+        + ' anyway, label it twinrun.dev/allow-delete=true'
+      reason: Forbidden
+---
+# Source: twinrun/templates/policies/vm-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-vm-data-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  # The lookup fails once the CRD is gone, which must not block the deletion of every namespace and claim.
+  failurePolicy: Ignore
+  paramKind: {"apiVersion":"twinrun.dev/v1alpha1","kind":"ProtectedVM"}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [persistentvolumeclaims, namespaces]
+        operations: [DELETE]
+      - apiGroups: [cdi.kubevirt.io]
+        apiVersions: ["*"]
+        resources: [datavolumes]
+        operations: [DELETE]
+    objectSelector:
+      matchExpressions:
+        - { key: twinrun.dev/allow-delete, operator: NotIn, values: ["true"] }
+  matchConditions:
+    - name: not-deleted-yet
+      expression: oldObject != null && !has(dyn(oldObject).metadata.deletionTimestamp)
+    - name: not-by-twinrun
+      expression: request.userInfo.username != 'system:serviceaccount:twinrun:twinrun-operator'
+  variables:
+    - name: vm
+      expression: dyn(params)
+    - name: target
+      expression: dyn(oldObject).metadata
+    - name: isProtected
+      expression: >-
+        variables.vm.metadata.?annotations[?'twinrun.dev/original'].hasValue()
+        || 'twinrun.dev/protection' in variables.vm.metadata.?finalizers.orValue([])
+        && variables.vm.spec.?recoverFrom.?use.orValue('') != 'Test'
+    - name: hasConsent
+      expression: >-
+        variables.vm.metadata.?labels[?'twinrun.dev/allow-delete'].orValue('') == 'true'
+        || variables.vm.metadata.?annotations[?'twinrun.dev/discard-disks'].orValue('') == 'true'
+        || request.resource.resource != 'namespaces' && dyn(namespaceObject).?status.?phase.orValue('') == 'Terminating'
+    - name: spec
+      expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
+    # The status has the claims that the VM still has, whatever an edit has put into the spec. Other policies deny such edits of a
+    # template or a VirtualMachine.
+    - name: isAttached
+      expression: >-
+        variables.vm.spec.?hardware.?disks.orValue([]).exists(each,
+        each.?claimName.orValue('') == variables.target.name && each.?state.orValue('') != 'Absent')
+        || variables.vm.?status.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') == variables.target.name)
+    # No tool prunes a volume that Twinrun, KubeVirt or CDI has created, and users delete those to replace a lost one.
+    - name: risksData
+      expression: >-
+        request.resource.resource == 'namespaces'
+        || !has(variables.target.ownerReferences) && !variables.target.?labels[?'twinrun.dev/guest'].hasValue()
+        && !variables.spec.?dataVolumeTemplates.orValue([]).exists(each, each.metadata.name == variables.target.name)
+        && (variables.isAttached || variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
+        each.?persistentVolumeClaim.?claimName.orValue(each.?dataVolume.?name.orValue('')) == variables.target.name))
+  validations:
+    - expression: "!variables.isProtected || variables.hasConsent || !variables.risksData"
+      messageExpression: >-
+        'VM ' + string(variables.vm.metadata.name) + ' is protected, and this deletion could lead to the loss of its disks. '
+        + 'End the protection with kubectl twinrun unprotect; or, to delete this ' + request.kind.kind
+        + ' anyway, label it twinrun.dev/allow-delete=true'
+      reason: Forbidden
+---
+# Source: twinrun/templates/policies/vm-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-vm-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [twinrun.dev]
+        apiVersions: ["*"]
+        resources: [protectedvms]
+        operations: [DELETE]
+      - apiGroups: [kubevirt.io]
+        apiVersions: ["*"]
+        resources: [virtualmachines]
+        operations: [DELETE]
+    objectSelector:
+      matchExpressions:
+        - { key: twinrun.dev/allow-delete, operator: NotIn, values: ["true"] }
+  matchConditions:
+    - name: not-deleted-yet
+      expression: oldObject != null && !has(dyn(oldObject).metadata.deletionTimestamp)
+    - name: not-by-twinrun
+      expression: request.userInfo.username != 'system:serviceaccount:twinrun:twinrun-operator'
+  variables:
+    - name: vm
+      expression: dyn(oldObject)
+    - name: target
+      expression: dyn(oldObject).metadata
+    - name: isProtected
+      expression: >-
+        variables.vm.metadata.?annotations[?'twinrun.dev/original'].hasValue()
+        || 'twinrun.dev/protection' in variables.vm.metadata.?finalizers.orValue([])
+        && variables.vm.spec.?recoverFrom.?use.orValue('') != 'Test'
+    - name: hasConsent
+      expression: >-
+        variables.vm.metadata.?labels[?'twinrun.dev/allow-delete'].orValue('') == 'true'
+        || variables.vm.metadata.?annotations[?'twinrun.dev/discard-disks'].orValue('') == 'true'
+        || request.resource.resource != 'namespaces' && dyn(namespaceObject).?status.?phase.orValue('') == 'Terminating'
+    # A recovered or converted VM remains as a VirtualMachine that is not in Git.
+    - name: risksData
+      expression: >-
+        !has(variables.vm.spec.recoverFrom) && !(has(variables.vm.spec.virtualMachineTemplate)
+        && variables.vm.metadata.?annotations[?'twinrun.dev/keep-vm'].orValue('') == 'true')
+  validations:
+    - expression: "!variables.isProtected || variables.hasConsent || !variables.risksData"
+      messageExpression: >-
+        'VM ' + string(variables.vm.metadata.name) + ' is protected, and this deletion could lead to the loss of its disks. '
+        + 'End the protection with kubectl twinrun unprotect; or, to delete this ' + request.kind.kind
+        + ' anyway, label it twinrun.dev/allow-delete=true'
+      reason: Forbidden
+---
 # Source: twinrun/templates/agent/reservation.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -10502,6 +10573,22 @@ metadata:
     helm.sh/chart: twinrun-0.6.0
 spec:
   policyName: twinrun-agent-reports
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/cd-pods.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-cd-pods
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+spec:
+  policyName: twinrun-cd-pods
   validationActions: [Deny]
 ---
 # Source: twinrun/templates/policies/crd-deletion.yaml
@@ -10876,4 +10963,72 @@ spec:
       matchExpressions:
         - { key: twinrun.dev/guest, operator: DoesNotExist }
     parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/vm-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-adopted-vm-data-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  policyName: twinrun-adopted-vm-data-deletion
+  # Looked up in the request's namespace, which for a Namespace is its name.
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/vm-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-vm-data-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  policyName: twinrun-vm-data-deletion
+  # Looked up in the request's namespace, which for a Namespace is its name.
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/vm-deletion.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-vm-deletion
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: twinrun-0.6.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  policyName: twinrun-vm-deletion
   validationActions: [Deny]
