@@ -80,7 +80,6 @@ import { SimulatedVolumes } from "./volumes.ts";
 export class RefusedBySimulation extends Error {}
 
 export const SYSTEM = "twinrun";
-export const GUESTS = "twinrun-guests";
 /** Annotation of an unbound local claim: the node on which KubeVirt would start a guest without a node selector. */
 export const LOCAL_ANNOTATION = "simulated/local";
 const START_MS = Date.parse("2026-11-27T12:00:00Z");
@@ -113,17 +112,11 @@ export class SimulatedCluster implements ProtectedVmCluster {
   /** Kinds whose creation is refused, or patch-KIND for a patch, with the server's words. */
   readonly refusals = new Map<string, string>();
   storeRedundancy: Observed["storeRedundancy"];
-  /** An earlier release creates second replicas in the shared namespace. */
-  release: "earlier" | "current" = "current";
   /** Instances whose pods exceed a quota, as NAMESPACE/NAME-PREFIX. */
   overQuota: string | undefined;
   /** KubeVirt's latest error for those instances. */
   syncError = "exceeded quota";
   maxReplicasPerNode = 100;
-  allowedSidecarImages: readonly string[] = [];
-  followsRunStrategy = false;
-  guardsGiveBack = true;
-  isolatesNeededHosts = true;
   findAttachment: Observed["findAttachment"];
   hasDataVolumes = true;
   /** With a CSI driver, CDI names its importer as the data source of each claim, also of a blank one. */
@@ -137,10 +130,6 @@ export class SimulatedCluster implements ProtectedVmCluster {
   /** The pod of a VMI that names this image waits for it forever. */
   missingImage: string | undefined;
   leadingSinceMs = 0;
-  omitsReadyWhenStopped = true;
-  limitsSlowdown = false;
-  hasDurableCommits = false;
-  probesHosts = false;
   hardwarePolicy: HardwarePolicy = "Report";
   /** These replace the operator's settings above. */
   settings: Partial<Observed["settings"]> = {};
@@ -404,23 +393,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
       sameName: namesakes,
       settings: {
         namespace: SYSTEM,
-        guestsNamespace: GUESTS,
-        movesReplicas: this.release === "current",
-        sharesNewReplicas: this.release === "earlier",
         hookImage: "twinrun/hook:test",
         hookMode: "Sidecar",
+        cdImage: "twinrun/twinrun:test",
         ports: this.ports,
         renewsLaunchers: true,
         maxReplicasPerNode: this.maxReplicasPerNode,
-        allowedSidecarImages: this.allowedSidecarImages,
-        followsRunStrategy: this.followsRunStrategy,
-        guardsGiveBack: this.guardsGiveBack,
-        isolatesNeededHosts: this.isolatesNeededHosts,
-        raisesMemoryLimits: true,
-        omitsReadyWhenStopped: this.omitsReadyWhenStopped,
-        limitsSlowdown: this.limitsSlowdown,
-        hasDurableCommits: this.hasDurableCommits,
-        probesHosts: this.probesHosts,
         hardwarePolicy: this.hardwarePolicy,
         ...this.settings,
       },
@@ -659,9 +637,6 @@ export class SimulatedCluster implements ProtectedVmCluster {
       case "createObject":
         this.#create(exemptFromPruning(action.object));
         return;
-      case "copyReference":
-        this.put({ apiVersion: "v1", kind: action.kind, metadata: { ...action.target, ...action.metadata } });
-        return;
       case "patchObject":
         this.#refuse(`patch-${action.kind}`);
         this.#validatePatch(action);
@@ -669,9 +644,6 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "deleteObject":
         this.remove(action.kind, action.name);
-        return;
-      case "deleteCopies":
-        this.#deleteCopies(action.guest);
         return;
       case "deleteRecord":
         this.onRecordDeleted(action.guest);
@@ -828,14 +800,6 @@ export class SimulatedCluster implements ProtectedVmCluster {
         const added = annotations?.[manager] === undefined ? [] : [{ manager, time: this.iso(), fieldsV1 }];
         const others = managedFields.filter((entry) => entry["manager"] !== manager);
         object.metadata = { ...object.metadata, managedFields: [...others, ...added] };
-      }
-    }
-  }
-
-  #deleteCopies(guest: string): void {
-    for (const object of [...this.listKind("Secret"), ...this.listKind("ConfigMap")]) {
-      if (object.metadata.labels?.[GUEST_LABEL] === guest) {
-        this.erase(object.kind, object.metadata);
       }
     }
   }

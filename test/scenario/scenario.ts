@@ -218,16 +218,13 @@ export class OperatorScenario {
   onReconcileError = (error: unknown): void => {
     throw error;
   };
-  /** Another release's class takes effect with the next `operator on`. */
-  reconcilerClass: typeof ProtectedVmReconciler;
   #reconciler: ProtectedVmReconciler;
   #crashesAlways = false;
   #hasOperator = true;
 
   /** Dies after every action from the start, whatever the commands say. */
-  constructor(crashesAlways = false, reconcilerClass = ProtectedVmReconciler) {
+  constructor(crashesAlways = false) {
     this.#crashesAlways = crashesAlways;
-    this.reconcilerClass = reconcilerClass;
     this.#reconciler = this.#createReconciler();
   }
 
@@ -273,13 +270,12 @@ export class OperatorScenario {
 
   #createReconciler(): ProtectedVmReconciler {
     this.#cluster.caches.relist();
-    return new this.reconcilerClass({
+    return new ProtectedVmReconciler({
       cluster: this.#cluster,
       expand: this.#cluster.presets.expand,
       nowMs: () => this.#cluster.nowMs,
       log: silentLog,
-      // The reconciler of an earlier release must use its own planner.
-      ...(this.reconcilerClass === ProtectedVmReconciler && { plan: recordInputs(planProtectedVm) }),
+      plan: recordInputs(planProtectedVm),
       afterAction: (step) => {
         this.#maybeCrash(step);
       },
