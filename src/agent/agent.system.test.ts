@@ -759,7 +759,7 @@ describe("heartbeats", () => {
     const disk = { id: "Z1", part: "disk/sdz", source: "disks", bootId: "", tallies: {}, wasSound: true, fault };
     writeFileSync(join(a.directory, ".hardware.json"), JSON.stringify([disk]));
     const config = join(a.directory, "agent.json");
-    writeFileSync(config, JSON.stringify({ hardware: { policy: "Move" }, stateDirectory: a.directory }));
+    writeFileSync(config, JSON.stringify({ hardware: { policy: "Move" } }));
     const flags = ["--heartbeat-port", String(heartbeatPort)];
     await Promise.all([a.start(...flags, "--config", config), b.start(...flags)]);
     await untilRunning(a);

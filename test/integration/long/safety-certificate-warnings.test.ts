@@ -65,6 +65,7 @@ test("expiring certificates are reported, and renewal from a backup ends the war
       node: "one",
       tls: tlsOf("node"),
       runDirectory: at("agent"),
+      stateDirectory: at("agent-state"),
       assignments: at("assignments.yaml"),
       quorum: [quorum],
       watchdogs: [watchdog],
