@@ -17,14 +17,7 @@ import { Reflector } from "../../src/platform/kube/reflector.ts";
 import { assert, present } from "../../src/lib/assert.ts";
 import type { Json } from "../../src/lib/json-merge.ts";
 import { buildProtectedGuest, type ManifestOptions } from "../e2e/guest-manifests.ts";
-import {
-  isReady,
-  type Platform,
-  type PlatformOptions,
-  startPlatform,
-  systemNamespace,
-  tenantNamespace,
-} from "../e2e/platform.ts";
+import { isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../e2e/platform.ts";
 import { provideEarlierRelease, type Release } from "../e2e/releases.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { clientClockMs } from "../lab/clients/client-session.ts";
@@ -61,7 +54,7 @@ const kinds = {
 };
 
 export const measureCluster = (bench: Bench): Promise<BenchResult[]> =>
-  withPlatform(bench, "etcd", (platform) => measureOn(bench, platform));
+  withPlatform(bench, (platform) => measureOn(bench, platform));
 
 /** Two cores carry one cluster at a time, so the releases take their turns one after the other. */
 export async function compareClusterFailovers(bench: Bench, release: string): Promise<BenchResult[]> {
@@ -74,7 +67,7 @@ export async function compareClusterFailovers(bench: Bench, release: string): Pr
       bench.log(`  resumed after ${resumesMs.join(", ")} ms`);
       return [];
     };
-    await withPlatform(bench, "etcd", body, releases);
+    await withPlatform(bench, body, releases);
     return resumesMs;
   };
   const before = await measure([await provideEarlierRelease(release, bench.log)]);
@@ -85,7 +78,6 @@ export async function compareClusterFailovers(bench: Bench, release: string): Pr
 /** Returns no results if Kubernetes is not installed: it is optional and takes ten minutes to build. */
 export async function withPlatform(
   bench: Bench,
-  store: PlatformOptions["store"],
   measure: (platform: Platform) => Promise<BenchResult[]>,
   releases: readonly Release[] = [],
 ): Promise<BenchResult[]> {
@@ -97,7 +89,7 @@ export async function withPlatform(
   }
   const restoreSignals = removeLabsOnSignal();
   try {
-    const platform = await startPlatform({ store, kinds: ["busybox"], releases, log: bench.log });
+    const platform = await startPlatform({ kinds: ["busybox"], releases, log: bench.log });
     return await measure(platform).finally(() => platform.stop());
   } finally {
     restoreSignals();

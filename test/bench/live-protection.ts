@@ -35,7 +35,7 @@ type Waits = { readonly untilSwitchedMs: number; readonly wholeWayMs: number };
 type Turn = { readonly waits: ReadonlyMap<LoadName, Waits>; readonly pauseMs: number | undefined };
 
 export function measureLiveProtection(bench: Bench): Promise<BenchResult[]> {
-  return withPlatform(bench, "lease", async (platform) => {
+  return withPlatform(bench, async (platform) => {
     const turns = { twinrun: [] as Turn[], libvirt: [] as Turn[] };
     for (let index = 0; index < 2 * bench.count(roundsCount); index += 1) {
       // Each goes first in every second round.

@@ -22,7 +22,7 @@ const guest = {
 export async function startAcceptanceLab(log: (line: string) => void): Promise<Platform> {
   const images = await provideTwinrunImages(log, true);
   const installChart = (): Promise<void> => Promise.resolve();
-  return startPlatform({ store: "etcd", kinds: ["busybox"], images, installChart, auditedGroups: calledGroups, log });
+  return startPlatform({ kinds: ["busybox"], images, installChart, auditedGroups: calledGroups, log });
 }
 
 /** Writes the suite's files into the lab's directory, and returns its variables. */

@@ -2,11 +2,11 @@
 import { readFileSync } from "node:fs";
 import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
 import type { Certificate } from "../lab/kubernetes/certificates.ts";
-import { chartValues, type Platform, type PlatformOptions, systemNamespace } from "./platform.ts";
+import { type Platform, type PlatformOptions, systemNamespace } from "./platform.ts";
 
 const nodePort = 30_443;
 
-export type ConsoleInstallOptions = Pick<PlatformOptions, "store" | "log"> & {
+export type ConsoleInstallOptions = Pick<PlatformOptions, "log"> & {
   /** The node that browsers connect to. It must stay up, as a load balancer would. */
   readonly ingressNode: string;
   /** More of the chart's values below `console`. */
@@ -16,7 +16,7 @@ export type ConsoleInstallOptions = Pick<PlatformOptions, "store" | "log"> & {
 /** Resolves when its pods are ready. */
 export async function installConsole(
   platform: Platform,
-  { store, log, ingressNode, values }: ConsoleInstallOptions,
+  { log, ingressNode, values }: ConsoleInstallOptions,
 ): Promise<{ readonly address: string; readonly certificate: Certificate }> {
   const host = platform.lab.network.addressingOf(ingressNode).address;
   const address = `https://${host}:${nodePort}`;
@@ -38,6 +38,6 @@ export async function installConsole(
     service: { type: "NodePort", nodePort },
     ...values,
   };
-  await platform.installChart({ ...chartValues(store), console: consoleValues }, log);
+  await platform.installChart({ console: consoleValues }, log);
   return { address, certificate };
 }

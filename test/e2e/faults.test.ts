@@ -49,7 +49,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -52,7 +52,7 @@ describeOnCluster(import.meta.filename)("confirmed writes survive", () => {
 
   // The cluster is not shared with other files, because a deleted node cannot be reset.
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     site = new RecoverySite(platform);
     await site.start("lab", { restoreKeys: [await applyVaultPolicy(platform, site.endpoint)] });
     const spec = { disasterRecovery: { policyRef: { name: HOST_VAULT_POLICY } } };

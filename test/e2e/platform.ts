@@ -38,7 +38,6 @@ import type { SharedCluster, SharedOptions } from "./shared-cluster.ts";
 import { waitUntil } from "./wait-until.ts";
 
 export type PlatformOptions = {
-  readonly store: "etcd" | "lease" | "pair";
   /** Default: three nodes, and a control plane on a host of its own. */
   readonly topology?: Pick<KubernetesLabOptions, "nodes" | "controlPlaneNode" | "joinedNodes">;
   /** The kinds of guests whose kernels and disks are provided. */
@@ -47,7 +46,9 @@ export type PlatformOptions = {
   readonly webImages?: Readonly<Record<string, string>>;
   /** docker-archives with the images of Twinrun; the lab's own when left out. */
   readonly images?: readonly string[];
-  /** Installs the chart on a cluster with KubeVirt; as the lab does when left out. */
+  /** Chart values. Without them the quorum uses the chart's etcd, which needs three nodes. */
+  readonly values?: Json;
+  /** Installs the chart on a cluster with KubeVirt, instead of `helm install` with `values`. */
   readonly installChart?: (platform: Platform) => Promise<void>;
   /** Other releases whose images the nodes get; the first of them is installed instead of the present one. */
   readonly releases?: readonly Release[];
@@ -68,9 +69,6 @@ export const tenantNamespace = "shop";
 export const podAttachment = "lan-pods";
 export const chart = join(import.meta.dirname, "../../charts/twinrun");
 const pollMs = 100;
-
-/** What a user sets to get this store. */
-export const chartValues = (store: PlatformOptions["store"]): Json => (store === "etcd" ? {} : { quorum: { store } });
 
 /** The default etcd of earlier charts does not start, so whoever has a quorum with them has chosen an older image. */
 const OLDER_ETCD_TAG = "3.5.37-0";
@@ -287,15 +285,15 @@ export class Platform extends Installation {
   }
 
   /** Called when the platform starts, and again for an upgrade. */
-  async install({ store, installChart, log, releases: [first] = [] }: PlatformOptions): Promise<void> {
+  async install({ values = {}, installChart, log, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });
     // Earlier releases name the tenant's network from another namespace.
     await this.setNamespaceIsolation(first === undefined);
     await this.apply(buildAttachment("lan"));
     await this.apply(buildAttachment(podAttachment, lanIpam));
-    log(`helm install twinrun, quorum store ${store}`);
-    const values = first === undefined ? chartValues(store) : mergeJson(olderEtcdValues, chartValues(store));
-    await (installChart?.(this) ?? this.installChart(values, log, first?.chart));
+    log("helm install twinrun");
+    const allValues = first === undefined ? values : mergeJson(olderEtcdValues, values);
+    await (installChart?.(this) ?? this.installChart(allValues, log, first?.chart));
   }
 }
 

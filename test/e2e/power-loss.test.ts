@@ -18,7 +18,7 @@ describeOnCluster(import.meta.filename)("a power loss on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -9,7 +9,6 @@ import { DISCARD_DISKS_ANNOTATION } from "../../src/api/requests.ts";
 import { isTerminating } from "../../src/cluster/core/objects/cluster-objects.ts";
 
 const nodeKind = kindOf("v1", "Node");
-const vmNamespaces = [tenantNamespace, `${systemNamespace}-guests`];
 
 type Entries = Readonly<Record<string, string>>;
 type Volume = KubeObject & { readonly spec: { readonly claimRef?: { readonly namespace: string } } };
@@ -21,22 +20,20 @@ const buildRevert = (initial: Entries = {}, now: Entries = {}): Readonly<Record<
 });
 
 export class ReusablePlatform {
-  readonly store: SharedOptions["store"];
   readonly lab: KubernetesLab;
   readonly #platform: Platform;
   readonly #initialNodes: readonly KubeObject[];
 
-  private constructor(store: SharedOptions["store"], platform: Platform, initialNodes: readonly KubeObject[]) {
-    this.store = store;
+  private constructor(platform: Platform, initialNodes: readonly KubeObject[]) {
     this.lab = platform.lab;
     this.#platform = platform;
     this.#initialNodes = initialNodes;
   }
 
-  static async start({ store, log }: SharedOptions): Promise<ReusablePlatform> {
-    const platform = await startPlatform({ store, kinds: ["busybox"], log });
+  static async start({ log }: SharedOptions): Promise<ReusablePlatform> {
+    const platform = await startPlatform({ kinds: ["busybox"], log });
     try {
-      return new ReusablePlatform(store, platform, (await platform.cluster.list(nodeKind)).items);
+      return new ReusablePlatform(platform, (await platform.cluster.list(nodeKind)).items);
     } catch (cause) {
       await platform.stop();
       throw cause;
@@ -78,7 +75,7 @@ export class ReusablePlatform {
     const lists = await Promise.all([
       cluster.list(kindOf("twinrun.dev/v1alpha1", "GuestPair")),
       cluster.list(kindOf("kubevirt.io/v1", "VirtualMachineInstance")),
-      ...vmNamespaces.map((namespace) => cluster.list(kindOf("v1", "Pod"), { namespace })),
+      cluster.list(kindOf("v1", "Pod"), { namespace: tenantNamespace }),
     ]);
     const volumes = await cluster.list<Volume>(kindOf("v1", "PersistentVolume"));
     return (

@@ -8,15 +8,15 @@ import type { KubernetesLab } from "../lab/kubernetes/lab.ts";
 import type { PlatformOptions } from "./platform.ts";
 import type { ReusablePlatform } from "./reusable-platform.ts";
 
-export type SharedOptions = Pick<PlatformOptions, "store" | "log">;
+export type SharedOptions = Pick<PlatformOptions, "log">;
 export type SharedCluster = { readonly acquire: typeof acquireCluster; readonly stop: typeof stopCluster };
 
 let current: Promise<ReusablePlatform> | undefined;
 
-/** Resets the previous file's cluster. Starts a new one if there is none with this store, or if the reset fails. */
-export async function acquireCluster({ store, log }: SharedOptions): Promise<KubernetesLab> {
+/** Resets the previous file's cluster. Starts a new one if there is none, or if the reset fails. */
+export async function acquireCluster({ log }: SharedOptions): Promise<KubernetesLab> {
   const previous = await current;
-  if (previous?.store === store) {
+  if (previous !== undefined) {
     try {
       await previous.reset(log);
       return previous.lab;
@@ -26,7 +26,7 @@ export async function acquireCluster({ store, log }: SharedOptions): Promise<Kub
   }
   await stopCluster();
   // Every run of Jest loads this module, and most need no lab.
-  current = import("./reusable-platform.ts").then(({ ReusablePlatform }) => ReusablePlatform.start({ store, log }));
+  current = import("./reusable-platform.ts").then(({ ReusablePlatform }) => ReusablePlatform.start({ log }));
   return (await current).lab;
 }
 

@@ -18,6 +18,9 @@ export const withWitnessNode = {
   joinedNodes: { server: "node-b", witness: "node-w" },
 } as const;
 
+/** The chart values of a pair store that relies on two links. */
+export const withoutWitness = { quorum: { store: "pair", witness: { kind: "none" } } } as const;
+
 const program = join(import.meta.dirname, "../../src/main/twinrun.sh");
 const witnessPort = 7400;
 
@@ -55,9 +58,7 @@ export async function installWithWitness(platform: Platform, log: (line: string)
 
 /** Starts two nodes with a pair store. The control plane is a host of its own, so that the status stays readable. */
 export function startWithoutWitness(log: (line: string) => void): Promise<Platform> {
-  const installChart = (platform: Platform): Promise<void> =>
-    platform.installChart({ quorum: { store: "pair", witness: { kind: "none" } } }, log);
-  return startPlatform({ store: "pair", kinds: ["busybox"], topology: { nodes: twoServers.nodes }, installChart, log });
+  return startPlatform({ kinds: ["busybox"], topology: { nodes: twoServers.nodes }, values: withoutWitness, log });
 }
 
 /** Resolves with the store's message. */

@@ -125,7 +125,6 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     target = to === "checkout" ? { tag: ownTag, chart, images: [] } : await provideNextProtocol(log);
     expect(target.tag).not.toBe(earlier.tag);
     platform = await startPlatform({
-      store: "etcd",
       kinds: [common.kind],
       releases: [earlier, target],
       // 0.1.0 cannot protect a VM in the strict launcher.

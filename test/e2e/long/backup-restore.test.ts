@@ -90,7 +90,7 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -149,7 +149,7 @@ describeOnCluster(import.meta.filename)("a backup of the namespace", () => {
   let steps: BackupSteps;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     steps = new BackupSteps(platform, backUpNamespace);
     await steps.createVms("lab-local");
   }, setUpMsMax);

@@ -21,7 +21,7 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     const options = { name: guest, kind: "busybox", address, placement: { nodes }, volumeMode: "Block" } as const;
     witness = await ClusterWitness.start(platform, options);
   }, setUpMsMax);

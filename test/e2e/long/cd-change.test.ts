@@ -74,7 +74,7 @@ describeOnCluster(import.meta.filename)("CD changes", () => {
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     const [disk, template] = [join(directory, "system.raw"), join(directory, "player.json")];
     await writeWindowsDisk(disk, guest.address, log);
     const domain = encodePersistentFirmware({ isEfi: true, hasSecureBoot: false, hasTpm: false });

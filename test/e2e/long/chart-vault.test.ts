@@ -18,7 +18,7 @@ import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { buildContainerfile } from "../../lab/kubernetes/containerfile.ts";
 import { hookImage, twinrunImage, vaultImage } from "../../lab/kubernetes/images.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
-import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { encodeRecovery, findFreshness, guest, listDisks, waitTimeoutMs, writeFrom } from "../recovered-guest.ts";
 import { waitUntil } from "../wait-until.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
@@ -38,10 +38,9 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
 
   beforeAll(async () => {
     platform = await startPlatform({
-      store: "lease",
       kinds: ["busybox"],
       images: await buildContainerfile(directory, { twinrun: twinrunImage, hook: hookImage, vault: vaultImage }),
-      installChart: (started) => started.installChart({ ...chartValues("lease"), vault }, log),
+      values: { vault },
       log,
     });
   }, setUpMsMax);

@@ -30,7 +30,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -120,7 +120,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   test(
     "a second installation works as the first one did",
     async () => {
-      await platform.install({ store: "etcd", kinds: [], log });
+      await platform.install({ kinds: [], log });
       const placement = { nodes: ["node-b", "node-a"] };
       await platform.apply(buildProtectedGuest({ name: "second", kind: "busybox", address, placement }));
       const vm = await platform.waitUntilReady("second");

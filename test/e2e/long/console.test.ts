@@ -58,7 +58,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   let nodes: { readonly leader: string; readonly follower: string; readonly third: string };
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     const leader = await findLeader();
     const follower = present(
       (await listNodesOf("operator")).find((node) => node !== leader),
@@ -110,7 +110,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   async function openConsole(): Promise<void> {
     await kubectl(platform, "label", "node", nodes.follower, `${consoleLabel}=yes`);
     const values = { replicas: 1, nodeSelector: { [consoleLabel]: "yes" } };
-    const installed = await installConsole(platform, { store: "lease", ingressNode: nodes.follower, values, log });
+    const installed = await installConsole(platform, { ingressNode: nodes.follower, values, log });
     address = installed.address;
     browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
   }

@@ -12,7 +12,7 @@ import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
 import { kubevirtNamespace, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
-import { twoServers, waitForRedundantStore } from "../two-servers.ts";
+import { twoServers, waitForRedundantStore, withoutWitness } from "../two-servers.ts";
 import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
@@ -38,9 +38,7 @@ describeOnCluster(import.meta.filename)("the only control plane is destroyed, an
   }
 
   beforeAll(async () => {
-    const installChart = (started: Platform): Promise<void> =>
-      started.installChart({ quorum: { store: "pair", witness: { kind: "none" } } }, log);
-    platform = await startPlatform({ store: "pair", kinds: ["busybox"], topology: twoServers, installChart, log });
+    platform = await startPlatform({ kinds: ["busybox"], topology: twoServers, values: withoutWitness, log });
     await waitForRedundantStore(platform);
     await Promise.all([steady, restarted].map((vm) => platform.apply(buildProtectedGuest(vm))));
     for (const { name } of [steady, restarted]) {

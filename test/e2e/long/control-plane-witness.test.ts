@@ -22,7 +22,7 @@ describeOnCluster(import.meta.filename)("two servers and a witness node", () => 
   const runDoctor = (): Promise<string> => twinrun(platform, "doctor").catch(String);
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], topology: withWitnessNode, log });
+    platform = await startPlatform({ kinds: ["busybox"], topology: withWitnessNode, log });
     await platform.apply(buildProtectedGuest(vm));
     await platform.waitUntilReady(vm.name, faultMsMax / 2);
   }, setUpMsMax);

@@ -52,9 +52,7 @@ describeOnCluster(import.meta.filename).each(["with", "without"])("%s a witness 
     platform = await startPlatform({
       kinds: ["busybox"],
       log,
-      ...(hasWitnessNode
-        ? { store: "etcd", topology: withWitnessNode }
-        : { store: "pair", topology: twoServers, installChart }),
+      ...(hasWitnessNode ? { topology: withWitnessNode } : { topology: twoServers, installChart }),
     });
     await kubectl(platform, "label", "node", lost, "rack=2");
     await Promise.all(vms.map((vm) => platform.apply(buildProtectedGuest(vm))));

@@ -17,7 +17,7 @@ import { issueShared } from "../../fixtures/replication/agent-host.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
-import { chartValues, isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import {
   encodeRecovery,
   findFreshness,
@@ -42,7 +42,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   let site: RecoverySite;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, log });
+    platform = await startPlatform({ kinds: ["busybox"], installChart, log });
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -54,7 +54,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     site = new RecoverySite(started);
     await site.start("here");
     const { endpoint } = site;
-    await started.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
+    await started.installChart({ vault: { endpoint, tlsSecret: "reader" } }, log);
     await started.apply(encodeTlsSecret("reader", await issueShared("admin", "operator")));
     await started.apply(encodeTlsSecret("far-away", await issueShared("here", "site")));
     await started.apply(encodeTlsSecret(FAILBACK_SECRET, await issueShared("returns", "site")));

@@ -37,7 +37,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     volumes = platform.lab.provideFaultyVolumes();
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement: { nodes } });
   }, setUpMsMax);

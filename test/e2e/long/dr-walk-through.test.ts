@@ -12,15 +12,7 @@ import { provideTwinrunImages } from "../../lab/kubernetes/images.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
 import { sloReasonOf } from "../monitored-shop.ts";
-import {
-  chartValues,
-  isReady,
-  type Platform,
-  podAttachment,
-  startPlatform,
-  systemNamespace,
-  tenantNamespace,
-} from "../platform.ts";
+import { isReady, type Platform, podAttachment, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { encodeRecovery, findFreshness, guest, listDisks, waitTimeoutMs, writeFrom } from "../recovered-guest.ts";
 import { waitUntil } from "../wait-until.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
@@ -45,10 +37,9 @@ describeOnCluster(import.meta.filename)("the disaster recovery walk-through", ()
 
   beforeAll(async () => {
     platform = await startPlatform({
-      store: "lease",
       kinds: ["busybox"],
       images: await provideTwinrunImages(log, true),
-      installChart: (started) => started.installChart({ ...chartValues("lease"), vault }, log),
+      values: { vault },
       log,
     });
     await platform.apply(mergeJson(guest, { spec: settings }) as unknown as KubeObject);

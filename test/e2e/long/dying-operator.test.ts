@@ -154,7 +154,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   let dying: DyingOperator | undefined;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     for (const name of platform.lab.nodeNames) {
       await platform.cluster.patch({ kind: kindOf("v1", "Node"), name }, { metadata: { labels: pool } });
     }

@@ -58,7 +58,7 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
   async function startHosts(topology: NonNullable<PlatformOptions["topology"]>): Promise<void> {
     const installChart = async (): Promise<void> => {};
     const webImages = { web: disk };
-    platform = await startPlatform({ store: "etcd", kinds: [], images: [], webImages, topology, installChart, log });
+    platform = await startPlatform({ kinds: [], images: [], webImages, topology, installChart, log });
     await kubectl(platform, "annotate", "nodes", "--all", `${REPLICATION_LINKS_ANNOTATION}-`);
     await Promise.all(platform.lab.nodeNames.map(load));
   }

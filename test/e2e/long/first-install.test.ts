@@ -65,7 +65,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
   /** With KubeVirt and without Twinrun. The lab reaches no public registry, so the nodes already have the chart's etcd. */
   async function startCluster(): Promise<void> {
     const images = [await provideEtcdImage(log)];
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], images, installChart: async () => {}, log });
+    platform = await startPlatform({ kinds: ["busybox"], images, installChart: async () => {}, log });
     env["KUBECONFIG"] = platform.lab.kubeconfigPath;
     const ctr = ["ctr", "--address", containerdSocket, "--namespace", "k8s.io", "images"];
     for (const name of platform.lab.nodeNames) {

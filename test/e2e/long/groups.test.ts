@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
   let witnesses: readonly ClusterWitness[];
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

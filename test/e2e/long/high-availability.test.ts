@@ -39,7 +39,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     await platform.apply(buildProtectedGuest(options));
     await platform.waitUntilReady(guest, faultMsMax / 2);
   }, setUpMsMax);

@@ -5,7 +5,7 @@ import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readObjects, readText } from "../../../src/lib/json-merge.ts";
 import { hookImage } from "../../lab/kubernetes/images.ts";
-import { chartValues, kubevirtNamespace, type Platform, startPlatform, systemNamespace } from "../platform.ts";
+import { kubevirtNamespace, type Platform, startPlatform, systemNamespace } from "../platform.ts";
 import { component, coreFaults } from "../cluster-faults.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
@@ -22,7 +22,7 @@ describeOnCluster(import.meta.filename)("a change of the hook mode", () => {
 
   /** Resolves when no operator of the earlier mode is left. */
   async function changeMode(mode: string): Promise<void> {
-    await platform.installChart({ ...chartValues("lease"), hook: { mode } }, log);
+    await platform.installChart({ hook: { mode } }, log);
     const scope = { namespace: systemNamespace, labelSelector: component("operator") };
     const hasMode = (pod: object): boolean => JSON.stringify(pod).includes(`--hook-mode=${mode}`);
     while (!(await platform.cluster.list(pods, scope)).items.every(hasMode)) {
@@ -38,7 +38,7 @@ describeOnCluster(import.meta.filename)("a change of the hook mode", () => {
   }
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: "web", kind: "busybox", address: "10.77.0.61", placement });
   }, setUpMsMax);

@@ -38,7 +38,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-images-"));
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     writeFileSync(file("source.raw"), randomBytes(contentBytes));
     execFileSync("truncate", ["--size", String(diskBytes), file("source.raw")]);
     qemuImg("convert", "-f", "raw", "-O", "qcow2", file("source.raw"), file("source.qcow2"));

@@ -38,7 +38,7 @@ describeOnCluster(import.meta.filename)("an installation proves itself", () => {
   }
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: [], installChart: async () => {}, log });
+    platform = await startPlatform({ kinds: [], installChart: async () => {}, log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -11,7 +11,7 @@ describeOnCluster(import.meta.filename)(`a cluster with ${ipFamilies.join(" and 
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("a change of KubeVirt's release", () => 
   const lastLogged = new Map<string, string>();
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: [common.kind], hasOlderLauncher: true, log });
+    platform = await startPlatform({ kinds: [common.kind], hasOlderLauncher: true, log });
     await platform.setKubevirtRelease(older);
     await platform.apply(buildProtectedGuest(template));
     await platform.apply(mergeJson(buildMachine(adopted), { spec: { runStrategy: "Halted" } }) as KubeObject);

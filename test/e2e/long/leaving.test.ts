@@ -52,7 +52,7 @@ describeOnCluster(import.meta.filename)("leaving Twinrun", () => {
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     client = await ClusterWitness.start(platform, { ...guest, placement: { nodes: ["node-b", "node-a"] } });
   }, setUpMsMax);
 

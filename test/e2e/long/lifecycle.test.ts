@@ -18,7 +18,7 @@ describeOnCluster(import.meta.filename)("lifecycle", () => {
   let steps: LifecycleSteps;
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox", "debian"], log });
+    platform = await startPlatform({ kinds: ["busybox", "debian"], log });
     const { lab } = platform;
     steps = new LifecycleSteps({
       installation: platform,

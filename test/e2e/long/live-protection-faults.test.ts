@@ -40,7 +40,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   let current: Context | undefined;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     await allowFailPoints(platform); // Later files keep these agents, which differ only while a fail point is armed.
   }, setUpMsMax);
 

@@ -25,7 +25,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
   let watch: MigrationWatch;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
 
   // The cluster is not shared, because revocations and deleted nodes cannot be reset.
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     const placement = { nodes: ["node-b", "node-a"] };
     for (const each of [guest, stopped]) {
       await platform.apply(mergeJson(buildMachine(each), { spec: { runStrategy: "Halted" } }) as KubeObject);

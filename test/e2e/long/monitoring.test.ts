@@ -116,7 +116,7 @@ const scenario = (name: string, body: () => Promise<void>): void => {
 
 describeOnCluster(import.meta.filename)("a shop and its database with probes", () => {
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     monitored = new MonitoredShop(platform, platform.lab);
     platform.lab.provideFaultyVolumes();
     await platform.apply(buildDatabase());

@@ -68,8 +68,8 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     appendFileSync(file("source.raw"), randomBytes(120 * MIB - bootDiskBytes));
     truncateSync(file("source.raw"), 192 * MIB);
     qemuImg("convert", "-f", "raw", "-O", "qcow2", "source.raw", "billing.qcow2");
-    platform = await startPlatform({ store: "lease", kinds: [], log });
-    const installed = await installConsole(platform, { store: "lease", ingressNode: "node-c", log });
+    platform = await startPlatform({ kinds: [], log });
+    const installed = await installConsole(platform, { ingressNode: "node-c", log });
     address = installed.address;
     browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
     page = await browser.newPage({ reducedMotion: "reduce" });

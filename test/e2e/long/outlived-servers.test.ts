@@ -20,7 +20,7 @@ describeOnCluster(import.meta.filename)("an adopted VM", () => {
 
   // The cluster is not shared, because deleted nodes cannot be reset.
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     await platform.apply(mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted" } }) as KubeObject);
     const placement = { nodes: ["node-a", "node-b"] };
     await platform.apply(buildProtection({ name: guest.name, placement, detectionTimeoutMs: 10_000 }));

@@ -1,21 +1,18 @@
-/** Two servers change over from Leases to the pair store under a connected client, and then survive the loss of the control plane. */
+/** Two servers with the pair store survive the replacement of its pods and the loss of the control plane, under a connected client. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
-import { mergeJson } from "../../../src/lib/json-merge.ts";
-import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { callPairControl } from "../../../src/replication/quorum/pair/pair-control.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { NodeProcess, rootOfNode } from "../node-processes.ts";
-import { chart, chartValues, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { twoServers, withoutWitness } from "../two-servers.ts";
 import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
-const twoServers = { nodes: ["node-a", "node-b"], controlPlaneNode: "node-a" } as const;
 const name = "paired";
 const directory = "/var/lib/twinrun-pair";
-const values = mergeJson(chartValues("lease"), { quorum: { store: "pair", witness: { kind: "none" } } });
 
-describeOnCluster(import.meta.filename)("two servers that were installed with Leases", () => {
+describeOnCluster(import.meta.filename)("two servers with the pair store", () => {
   let platform: Platform;
   let client: ClusterWitness;
 
@@ -30,16 +27,8 @@ describeOnCluster(import.meta.filename)("two servers that were installed with Le
     log(`${type}: ${reason}`);
   }
 
-  async function changeOver(): Promise<void> {
-    log("helm upgrade to the pair store");
-    await platform.helm(["upgrade", "twinrun", chart], values);
-    await waitForReason("StoreRedundant", "Redundant");
-    await waitForReason("Ready", "Protected");
-    await client.waitForReplies();
-  }
-
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], topology: twoServers, log });
+    platform = await startPlatform({ kinds: ["busybox"], topology: twoServers, values: withoutWitness, log });
     const placement = { nodes: [...twoServers.nodes] };
     client = await ClusterWitness.start(platform, { name, kind: "busybox", address: "10.77.0.61", placement });
   }, setUpMsMax);
@@ -49,27 +38,14 @@ describeOnCluster(import.meta.filename)("two servers that were installed with Le
   }, faultMsMax);
 
   test(
-    "helm upgrade moves the VM's record to the pair store, and doctor says what the pair survives",
+    "doctor says what the pair survives, and helm test passes",
     async () => {
-      await changeOver();
-      const scope = { namespace: systemNamespace, labelSelector: "twinrun.dev/guest" };
-      expect((await platform.cluster.list(kindOf("coordination.k8s.io/v1", "Lease"), scope)).items).toEqual([]);
+      await waitForReason("StoreRedundant", "Redundant");
       // Any problem in the lab makes doctor fail, so only its output is checked.
       expect(await twinrun(platform, "doctor").catch(String)).toMatch(
         /QuorumStore: The pair survives the loss of either/,
       );
       await platform.helm(["test", "twinrun"]);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "after helm rollback the Lease store has no record to grant, and another upgrade restores the protection",
-    async () => {
-      await platform.helm(["rollback", "twinrun", "1"]);
-      await waitForReason("QuorumReachable", "RecordLost");
-      await client.waitForReplies();
-      await changeOver();
     },
     faultMsMax,
   );

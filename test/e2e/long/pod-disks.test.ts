@@ -32,7 +32,7 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     const archive = await provideContainerDisk("busybox");
     await Promise.all(platform.lab.nodeNames.map((node) => platform.lab.importImage(node, archive)));
   }, setUpMsMax);

@@ -74,7 +74,7 @@ describeOnCluster(import.meta.filename)("power", () => {
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     await platform.apply(mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted" } }) as unknown as KubeObject);
     await platform.apply(
       buildProtection({ name, placement: { nodes: ["node-a", "node-b"] }, detectionTimeoutMs: 10_000 }),

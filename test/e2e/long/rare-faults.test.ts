@@ -88,7 +88,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   let witness: ClusterWitness;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
     const placement = { nodes: ["node-a", "node-b"] };
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
   }, setUpMsMax);

@@ -23,7 +23,7 @@ describeOnCluster(import.meta.filename)("resize", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -52,7 +52,7 @@ describeOnCluster(import.meta.filename)("a VM with runStrategy Always and a live
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     const machine = mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted", template: { spec: withProbe } } });
     await platform.apply(machine as unknown as KubeObject);
     const protection = buildProtection({

@@ -16,7 +16,7 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
   const listLeftovers = (): Promise<string> => list("protectedvms,guestpairs,virtualmachineinstances");
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
 
   beforeAll(async () => {
     const images = await provideTwinrunImages(log, true);
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], images, log });
+    platform = await startPlatform({ kinds: ["busybox"], images, log });
   }, setUpMsMax);
 
   afterAll(() => (platform as Platform | undefined)?.stop(), faultMsMax);

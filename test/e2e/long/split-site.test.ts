@@ -150,7 +150,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   }
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     const [preferred, alternate] = [await openQuorum("third-1"), await openQuorum("third-2")];
     await platform.lab.network.setLatency("node-b", 5);
     for (const [node, site] of [

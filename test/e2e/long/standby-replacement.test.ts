@@ -28,7 +28,7 @@ describeOnCluster(import.meta.filename)("a VM with an invariant TSC", () => {
     present(NodeProcess.list(platform.lab, node, /,tsc-frequency=/)[0], `a QEMU on ${node}`);
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     await labelNodes(FIRST_HZ);
     const cpu = { features: [{ name: "invtsc", policy: "require" }] };
     witness = await ClusterWitness.start(platform, {

@@ -23,7 +23,7 @@ describeOnCluster(import.meta.filename)("with a stopped VM,", () => {
 
   // The cluster is not shared, because revocations and deleted nodes cannot be reset.
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], log });
+    platform = await startPlatform({ kinds: ["busybox"], log });
     await platform.apply(mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted" } }) as KubeObject);
     await platform.apply(buildProtection({ name, placement: { nodes }, detectionTimeoutMs: 10_000 }));
     await platform.waitUntilReady(name, faultMsMax);

@@ -34,7 +34,7 @@ describeOnCluster(import.meta.filename)("unprotecting a stopped VM", () => {
   }
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
     await platform.apply(mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted" } }) as KubeObject);
   }, setUpMsMax);
 

@@ -16,7 +16,6 @@ import { buildMachine, buildProtectedGuest, buildProtection } from "../guest-man
 import { kubectl, twinrun } from "../kubectl.ts";
 import { findLeader } from "../operator-metrics.ts";
 import {
-  chartValues,
   kubevirtNamespace,
   type Platform,
   startPlatform,
@@ -209,12 +208,11 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
   }
 
   beforeAll(async () => {
-    const values = { ...chartValues("lease"), operator: { affinity: operatorAffinity } };
+    const values = { operator: { affinity: operatorAffinity } };
     platform = await startPlatform({
-      store: "lease",
       kinds: ["busybox"],
       log,
-      installChart: (started) => started.installChart(values, log),
+      values,
     });
     const seccompConfiguration = { virtualMachineInstanceProfile: { customProfile: { runtimeDefaultProfile: true } } };
     const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };

@@ -34,7 +34,7 @@ describeOnCluster(import.meta.filename)("an upgrade of a default installation of
     const installChart = async (started: Platform): Promise<void> => {
       await started.helm(["install", "twinrun", earlier.chart, "--create-namespace"]);
     };
-    platform = await startPlatform({ store: "etcd", kinds: [vm.kind], images, releases: [earlier], installChart, log });
+    platform = await startPlatform({ kinds: [vm.kind], images, releases: [earlier], installChart, log });
   }, setUpMsMax);
 
   afterAll(async () => (platform as Platform | undefined)?.stop());

@@ -36,7 +36,7 @@ describeOnCluster(import.meta.filename)("users", () => {
   let platform: Platform;
 
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "lease", log });
+    platform = await sharePlatform({ log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -19,7 +19,7 @@ import type { ServerProcess } from "../../fixtures/server-process.ts";
 import { waitToSee, WebReceiver } from "../../fixtures/monitoring/web-receiver.ts";
 import { twinrun } from "../kubectl.ts";
 import { buildDatabase, database, MonitoredShop, sloReasonOf } from "../monitored-shop.ts";
-import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 /** Longer than the watchdog needs to detect and report a lost node. */
@@ -46,7 +46,7 @@ async function installChart(installed: Platform): Promise<void> {
     alertmanagers: [{ url: `http://${host}:${alertmanager.port}` }],
     nodeSelector: { "kubernetes.io/hostname": WATCHDOG_NODE },
   };
-  await installed.installChart({ ...chartValues("lease"), watchdog }, log);
+  await installed.installChart({ watchdog }, log);
 }
 
 /** All received notifications except the test alert, which resolves by itself. */
@@ -81,7 +81,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-alertmanager-"));
     receiver = await WebReceiver.open();
-    platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, log });
+    platform = await startPlatform({ kinds: ["busybox"], installChart, log });
     monitored = new MonitoredShop(platform, platform.lab);
     platform.lab.provideFaultyVolumes();
     await platform.apply(buildDatabase(LATENCY_SLO_MS));

@@ -46,7 +46,7 @@ describeOnCluster(import.meta.filename)("a Windows VM from the console", () => {
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-windows-"));
-    platform = await startPlatform({ store: "lease", kinds: [], log });
+    platform = await startPlatform({ kinds: [], log });
     const drivers = await provideContainerDisk("busybox");
     await Promise.all(nodes.map((node) => platform.lab.importImage(node, drivers)));
   }, setUpMsMax);

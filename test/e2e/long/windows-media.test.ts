@@ -17,7 +17,7 @@ import { issueShared } from "../../fixtures/replication/agent-host.ts";
 import { queryGuest } from "../../lab/guest-commands.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
-import { chartValues, isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { savePodLogs } from "../pod-logs.ts";
 import { encodeTlsSecret, findFreshness, nodes } from "../recovered-guest.ts";
 import { diskOf } from "../side-files.ts";
@@ -77,7 +77,7 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
     const command = [process.execPath, program, "--config", write("vault.json", JSON.stringify(config))];
     vault = new LabClient(namespace).spawn("c", command, { stdio: ["ignore", "inherit", "inherit"] });
     const endpoint = `${host}:${VAULT_PORT}`;
-    await started.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
+    await started.installChart({ vault: { endpoint, tlsSecret: "reader" } }, log);
     await started.apply(encodeTlsSecret("reader", await issueShared("admin", "operator")));
     await started.apply(encodeTlsSecret("far-away", await issueShared("here", "site")));
     await started.apply(encodeTlsSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
@@ -90,7 +90,7 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
   }
 
   beforeAll(async () => {
-    platform = await startPlatform({ store: "lease", kinds: [], installChart, log });
+    platform = await startPlatform({ kinds: [], installChart, log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -76,7 +76,7 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
     const disk = join(directory, windowsImageName);
     await writeWindowsDisk(disk, address, log);
     writeFileSync(join(directory, "vm.json"), JSON.stringify(machine));
-    platform = await startPlatform({ store: "lease", kinds: [], webImages: { [windowsImageName]: disk }, log });
+    platform = await startPlatform({ kinds: [], webImages: { [windowsImageName]: disk }, log });
   }, setUpMsMax);
 
   afterAll(async () => {

@@ -38,7 +38,6 @@ type Command = {
 };
 
 const layout = process.argv[2] as LabLayout;
-const store = layout === "two-servers" ? "pair" : "etcd";
 let witness: WitnessHost | undefined;
 
 const commands: Readonly<Record<string, Command>> = {
@@ -193,7 +192,7 @@ const commands: Readonly<Record<string, Command>> = {
     usage: "NODE",
     description: "install the chart's console and print its URL on that node",
     run: async (lab, [node = ""], platform) =>
-      (await installConsole(platform, { store, ingressNode: checkNode(lab, node), log: () => undefined })).address,
+      (await installConsole(platform, { ingressNode: checkNode(lab, node), log: () => undefined })).address,
   },
   facts: {
     usage: "",
@@ -319,7 +318,7 @@ async function serve(): Promise<void> {
   }[layout];
   const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", log)
     .then(() => provideTwinrunImages(log, true)) // With the vault's image, so that snapshots can be enabled.
-    .then((images) => startPlatform({ store, kinds: ["busybox", "debian"], images, webImages, log, ...topology }));
+    .then((images) => startPlatform({ kinds: ["busybox", "debian"], images, webImages, log, ...topology }));
   const shutDown = (status: number): void => {
     const stopped = starting.then((platform) => platform.stop()).catch(() => undefined);
     void stopped.finally(() => {
