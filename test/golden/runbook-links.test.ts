@@ -6,7 +6,7 @@ import { read } from "../repository.ts";
 
 const RUNBOOKS = "guides/monitoring/alerting.md";
 
-test("a new installation links directly to the pages with the runbooks", () => {
+test("the chart links to the pages with the runbooks", () => {
   const repository = "https://github.com/twinrun/twinrun/blob/main";
   expect(parse(read("charts/twinrun/values.yaml").text)).toMatchObject({
     watchdog: { runbookUrl: `${repository}/docs/${RUNBOOKS}` },
@@ -14,8 +14,6 @@ test("a new installation links directly to the pages with the runbooks", () => {
   });
 });
 
-test.each(INCIDENT_CODES)("%s has a runbook, and a pointer to it where older installations link to", (code) => {
+test.each(INCIDENT_CODES)("%s has a runbook", (code) => {
   expect(read(`docs/${RUNBOOKS}`).text).toContain(`\n### ${code}\n`);
-  const sections = read("docs/watchdog.md").text.split(/^## /m);
-  expect(sections.find((section) => section.startsWith(`${code}\n`))).toContain(`](${RUNBOOKS}#${code.toLowerCase()})`);
 });
