@@ -123,21 +123,13 @@ export function useFeedName(kind: WatchedKind): FeedName {
   return { cluster, kind, namespace: isClusterScoped(kind) ? undefined : kindNamespace };
 }
 
-function useOperatorFeed(cluster: string, vms: readonly ProtectedVmView[]): Feed<OperatorState> {
-  const { systemNamespace } = useConsole().clusters;
-  return useNamedFeed({ cluster, kind: "OperatorHealth", namespace: findOperatorNamespace(vms) ?? systemNamespace });
-}
-
-/** The values in effect for defaults that a release made stricter. Empty if unknown, so that the current defaults apply. */
-export function useDefaults(...vms: readonly ProtectedVmView[]): OperatorState["defaults"] {
-  return useOperatorFeed(useConsole().cluster, vms).objects[0]?.defaults ?? {};
-}
-
 type OperatorCheck = { readonly isPending: boolean; readonly outage: OperatorOutage | undefined };
 
 function useOperatorCheck(vmFeed: FeedName): OperatorCheck {
   const { objects: vms, phase } = useNamedFeed<ProtectedVmView>(vmFeed);
-  const feed = useOperatorFeed(vmFeed.cluster, vms);
+  const { systemNamespace } = useConsole().clusters;
+  const namespace = findOperatorNamespace(vms) ?? systemNamespace;
+  const feed = useNamedFeed<OperatorState>({ cluster: vmFeed.cluster, kind: "OperatorHealth", namespace });
   return useMemo(() => {
     const health: OperatorHealth = feed.objects[0]?.health ?? { tag: "unreadable", why: feed.message };
     // A page that has lost the API server reports that separately, and shows the last state with its age.

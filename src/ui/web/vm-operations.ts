@@ -289,18 +289,8 @@ export const releaseOperation = (cluster: string, vm: ProtectedVmView, claim: st
 });
 
 /** Without a policy no more recovery points are sent. */
-export const choosePolicy = (
-  cluster: string,
-  vm: ProtectedVmView,
-  policy: string | undefined,
-  defaults: Json,
-): Operation => ({
-  ...changeOf(
-    cluster,
-    vm,
-    offerPolicy(vm, policy, defaults),
-    policy === undefined ? "Stop sending points" : "Send points",
-  ),
+export const choosePolicy = (cluster: string, vm: ProtectedVmView, policy: string | undefined): Operation => ({
+  ...changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Stop sending points" : "Send points"),
   isDangerous: policy === undefined,
 });
 

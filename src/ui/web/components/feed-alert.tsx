@@ -27,8 +27,7 @@ function UnreachableAlert({ feed: { message, liveAtMs } }: Pick<FeedAlertProps, 
   return (
     <AlertBox tone="danger" title={`${message}${formatDataAge(liveAtMs, nowMs)}`}>
       <p>
-        VMs keep running without it. Failover needs the API server only if the quorum stores its records there
-        (quorum.store=lease).
+        VMs keep running without it, and can fail over.
         {waitMs > 0 && ` The next attempt is in ${formatAge(waitMs)}.`}
       </p>
       {waitMs > 0 && (

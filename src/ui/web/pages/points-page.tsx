@@ -6,7 +6,7 @@ import { hasPolicy, listRecoveryFields } from "../../core/recovery-text.ts";
 import { findFailbackStatus, hasFailbackRequest, listFailbackFields } from "../../core/failback-request.ts";
 import type { DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { PageLink, useConsole, useDefaults, useFeed, useVm, useNow } from "../live.tsx";
+import { PageLink, useConsole, useFeed, useVm, useNow } from "../live.tsx";
 import { cancelFailbackOperation, choosePolicy, failbackOperation, restoreOperation } from "../vm-operations.ts";
 import { ColumnTable } from "../components/column-table.tsx";
 import { DescriptionList } from "../components/description-list.tsx";
@@ -62,7 +62,6 @@ function PolicySelect({
 }): ReactNode {
   const { cluster } = useConsole();
   const feed = useFeed<DrPolicyView>("DRPolicy");
-  const defaults = useDefaults(vm);
   const names = feed.objects.map(({ metadata }) => metadata.name).toSorted();
   const current = findPolicyName(vm);
   const [selected, setSelected] = useState<string | undefined>();
@@ -77,15 +76,10 @@ function PolicySelect({
         <div className="tw-inline">
           <SelectField label="DRPolicy" options={names} value={chosen} onChange={setSelected} />
           {chosen !== current && (
-            <OperationButton
-              operation={choosePolicy(cluster, vm, chosen, defaults)}
-              vm={vm}
-              variant="primary"
-              onSent={onSent}
-            />
+            <OperationButton operation={choosePolicy(cluster, vm, chosen)} vm={vm} variant="primary" onSent={onSent} />
           )}
           {current !== undefined && (
-            <OperationButton operation={choosePolicy(cluster, vm, undefined, defaults)} vm={vm} onSent={onSent} />
+            <OperationButton operation={choosePolicy(cluster, vm, undefined)} vm={vm} onSent={onSent} />
           )}
         </div>
       )}

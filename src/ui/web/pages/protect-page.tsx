@@ -6,7 +6,6 @@ import { listTemplateBlockers } from "../../../cluster/core/objects/template-blo
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import { switchesBackByDefault } from "../../../cluster/core/objects/stricter-defaults.ts";
 import { validateName, unlessEmpty } from "../../core/form-fields.ts";
 import { validateMaxPause } from "../../core/live-progress.ts";
 import { encodeProtection } from "../../core/new-protection.ts";
@@ -18,7 +17,7 @@ import {
 } from "../../core/protection-fields.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { readObject } from "../../../lib/json-merge.ts";
-import { PageLink, useDefaults, useFeed, useVms } from "../live.tsx";
+import { PageLink, useFeed, useVms } from "../live.tsx";
 import { useUrlState } from "../use-url-state.ts";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
@@ -88,7 +87,6 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
   const choices = useProtectionChoices();
   const [{ machine: requested }] = useUrlState("machine");
   const keys = unprotected.map(keyOf);
-  const switchesBack = switchesBackByDefault(useDefaults()) ? "yes" : "";
   const form = useForm<Fields>(
     (entered) => {
       const machine = entered.machine ?? (requested || (keys[0] ?? ""));
@@ -101,7 +99,7 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
         staysStopped: "",
         mayMasquerade: "",
         maxPauseMs: "",
-        switchesBack,
+        switchesBack: "yes",
       };
     },
     (values) => ({
