@@ -213,9 +213,6 @@ Managed annotations:
     settled-for:
       - TEXT
       - On a GuestPair. The node maintenance for which this VM needs no further move.
-    settled-defaults:
-      - TEXT
-      - On the operator's pods. The chart values whose earlier defaults an upgrade need not retain, one per line.
     smoke-test-passed:
       - TIME
       - On the ConfigMap `twinrun-defaults`. When the smoke test last passed. Until it has, `install` runs it.

@@ -1,8 +1,8 @@
 /**
  * Reference page of the chart's values. values.schema.json supplies names and types, values.yaml defaults and descriptions.
  *
- * A value's description is the comment directly above its key. A value whose default depends on the installation is
- * commented out (`# replicas: 3`).
+ * A value's description is the comment directly above its key. A value without a default is commented out
+ * (`# nodePort: 30443`).
  */
 import { present } from "../../src/lib/assert.ts";
 import { parse } from "yaml";

@@ -1,4 +1,4 @@
-/** The chart of a release, and the install files that are rendered from it. */
+/** The chart of a release, and the install file that is rendered from it. */
 import { spawnSync } from "node:child_process";
 import { cpSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -55,21 +55,15 @@ export function pushChart(archive: string, registry: string): void {
   run(findHelm(), ["push", archive, `oci://${registry}/charts`, ...tlsFlags(registry)]);
 }
 
-/** Empty `defaults` stand for a rendering without `compatibilityVersion`. */
-export const nameInstallFile = (defaults: string): string =>
-  defaults === "" ? "install.yaml" : `install-defaults-${defaults}.yaml`;
-
 /** Without Helm's hooks: kubectl would run them at once, the one that cleans up after an uninstall included. */
 export function renderInstallYaml(
   archive: string,
   images: readonly Pick<PushedImage, "valuesKey" | "digest">[],
-  defaults = "",
 ): string {
   const digests = images.map(({ valuesKey, digest }) => `--set=${valuesKey}.digest=${digest}`);
-  const values = [...digests, `--set=compatibilityVersion=${defaults}`];
-  const objects = run(findHelm(), ["template", "twinrun", archive, "--namespace=twinrun", "--no-hooks", ...values]);
+  const objects = run(findHelm(), ["template", "twinrun", archive, "--namespace=twinrun", "--no-hooks", ...digests]);
   return [
-    `# Twinrun ${readVersion()}: kubectl apply --filename ${nameInstallFile(defaults)}`,
+    `# Twinrun ${readVersion()}: kubectl apply --filename install.yaml`,
     readFileSync(join(checkout, "config/kustomize/base/namespace.yaml"), "utf8").trim(),
     objects.replaceAll("app.kubernetes.io/managed-by: Helm", "app.kubernetes.io/managed-by: kubectl"),
     "",

@@ -9,15 +9,17 @@ export type ReleasedVersion = {
   readonly ref: string;
 };
 
-/** Released before there were tags. */
-const UNTAGGED: readonly ReleasedVersion[] = [
+/** Releases that upgrade only through 0.5.0. Tests of stored data and benchmarks still build them. */
+const SUPERSEDED: readonly ReleasedVersion[] = [
   { name: "0.1.0-early", version: "0.1.0", ref: "ffce80a" },
   { name: "0.1.0", version: "0.1.0", ref: "377fd027" },
   { name: "0.2.0", version: "0.2.0", ref: "e31a8035" },
   { name: "0.3.0", version: "0.3.0", ref: "c0a902cc" },
   { name: "0.4.0", version: "0.4.0", ref: "13b69404" },
-  { name: "0.5.0", version: "0.5.0", ref: "e826a7c9" },
 ];
+
+/** Released before there were tags. */
+const UNTAGGED: readonly ReleasedVersion[] = [...SUPERSEDED, { name: "0.5.0", version: "0.5.0", ref: "e826a7c9" }];
 
 const git = (cwd: string, ...args: string[]): string[] =>
   run("git", args, { cwd })
@@ -33,7 +35,9 @@ function listReleases(root: string, ...filter: string[]): ReleasedVersion[] {
 
 /** The releases that users can upgrade from. */
 export function listEarlierReleases(root = checkout): ReleasedVersion[] {
-  return listReleases(root, "--merged", "HEAD").filter(({ version }) => version !== readVersion(root));
+  return listReleases(root, "--merged", "HEAD").filter(
+    (release) => !SUPERSEDED.includes(release) && release.version !== readVersion(root),
+  );
 }
 
 /** Returns the Git reference of the release `name`. Any other text is taken to be a reference already. */

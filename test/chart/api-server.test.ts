@@ -1,17 +1,16 @@
 /** Values and upgrades on a real API server. It has no nodes, so no hook runs; test/e2e/upgrade-scenario.ts runs them. */
-import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/globals";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { listEarlierReleases } from "../../config/release/tags.ts";
-import { mergeJson } from "../../src/lib/json-merge.ts";
+import { mergeJson, readText } from "../../src/lib/json-merge.ts";
 import { extractCommit } from "../e2e/releases.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import {
   type ChartObject,
   chartPath,
-  findPodSpec,
   type Json,
   optionalParts,
   parseObjects,
@@ -25,9 +24,13 @@ import { copyUnvalidatedChart, expectRefusal, podValues, renderWith, type ValueC
 let plane: ControlPlane;
 let unvalidated: string;
 
-function helm(args: readonly string[], values?: Json): string {
+function runOnServer(args: readonly string[], values: Json = {}): ReturnType<typeof runHelm> {
   const all = [...args, "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath];
-  const { status, stdout, stderr } = values === undefined ? runHelm(...all) : runHelmWithValues(values, ...all);
+  return Object.keys(values).length === 0 ? runHelm(...all) : runHelmWithValues(values, ...all);
+}
+
+function helm(args: readonly string[], values?: Json): string {
+  const { status, stdout, stderr } = runOnServer(args, values);
   expect({ status, stderr }).toEqual({ status: 0, stderr: expect.not.stringContaining("Error") });
   return stdout;
 }
@@ -86,70 +89,90 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     expect(await listRefusals(renderWith(field, value))).toEqual([]);
   });
 
-  describe.each(listEarlierReleases())("an installation of $name", ({ name: release, version }) => {
+  describe.each(listEarlierReleases())("an installation of $name", ({ name: release }) => {
     const installed = {
       imagePullSecrets: ["registry"],
       networkPolicies: { enabled: false },
       operator: { replicas: 1, resources: { limits: null } },
       agent: { nodeSelector: null, handOverTimeoutMs: 0 },
     };
-    const added = mergeJson(optionalParts, {
-      commonLabels: { team: "infra" },
-      vault: { image: { tag: "own" }, retention: { daily: "5d" }, resources: { limits: { memory: "4Gi" } } },
-      probing: { resources: { limits: { cpu: 2 } } },
-    });
+    const upgrade = ["upgrade", "twinrun", chartPath, "--no-hooks"];
     const readManifest = (): ChartObject[] => parseObjects(helm(["get", "manifest", "twinrun"]));
-    const findImage = (objects: readonly ChartObject[]): unknown =>
-      findPodSpec(objects, "DaemonSet twinrun-agent").containers[0]?.image;
+    let tree: string;
+
+    function install(values: Json): ChartObject[] {
+      helm(["install", "twinrun", join(tree, "charts/twinrun")], values);
+      return readManifest();
+    }
+
+    function expectRefusedUpgrade(flag: string, names: readonly string[]): void {
+      const before = helm(["history", "twinrun"]);
+      const { status, stderr } = runOnServer([...upgrade, flag]);
+      expect({ status, unnamed: names.filter((name) => !stderr.includes(name)) }).toEqual({ status: 1, unnamed: [] });
+      expect(helm(["history", "twinrun"])).toBe(before);
+    }
+
+    function expectRollback(manifest: readonly ChartObject[]): void {
+      helm(["rollback", "twinrun", "1", "--no-hooks"]);
+      expect(readManifest()).toEqual(manifest);
+    }
 
     beforeAll(() => {
-      const tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
-      try {
-        extractCommit(release, tree, "charts");
-        helm(["install", "twinrun", join(tree, "charts/twinrun")], installed);
-      } finally {
-        rmSync(tree, { recursive: true });
-      }
+      tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
+      extractCommit(release, tree, "charts");
+    });
+
+    afterEach(() => {
+      helm(["uninstall", "twinrun", "--no-hooks", "--ignore-not-found"]);
     });
 
     afterAll(() => {
-      helm(["uninstall", "twinrun", "--no-hooks"]);
+      rmSync(tree, { recursive: true });
     });
 
-    test.each(["--reuse-values", "--reset-then-reuse-values"])(
-      "equals a new one with its defaults after %s, and rolls back",
-      (flag) => {
-        const before = findImage(readManifest());
-        // This flag also keeps the defaults that have changed since, as the release notes explain.
-        const vault = { lockedFor: "10d", tests: { patienceSeconds: 300 } };
-        const watchdog = { runbookUrl: "https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md" };
-        // A vault that is added after the upgrade is new.
-        const defaults = { compatibilityVersion: version, vault: { limitNamespaces: true } };
-        const changed = { "0.1.0": { vault, watchdog }, "0.2.0": { watchdog } }[release] ?? {};
-        const tolerations = [
-          { key: "node-role.kubernetes.io/control-plane", operator: "Exists", effect: "NoSchedule" },
-        ];
-        const quorum = {
-          ...(version < "0.4.0" && { tolerations }),
-          ...(version < "0.6.0" && { etcd: { image: { tag: "3.6.5-0" } } }),
-        };
-        const reused = flag === "--reuse-values" ? { ...changed, quorum } : {};
-        for (const values of [{}, added]) {
-          helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
-          const upgraded = readManifest();
-          const expected = { ...installed, ...mergeJson(defaults, mergeJson(values, reused)) };
-          const rendered = renderChart(expected, "--no-hooks");
-          // Manifests that are rendered without a cluster have the upgrade guard as an init container. Helm runs it as a hook.
-          const operator: { initContainers?: unknown } = findPodSpec(rendered, "Deployment twinrun-operator");
-          delete operator.initContainers;
-          expect(upgraded).toEqual(rendered);
-          expect(findImage(upgraded)).not.toBe(before);
-          expect(findPodSpec(upgraded, "DaemonSet twinrun-agent")).not.toHaveProperty("nodeSelector");
-        }
-        helm(["rollback", "twinrun", "1", "--no-hooks"]);
-        expect(findImage(readManifest())).toBe(before);
-      },
-    );
+    test("with its own defaults equals a new one after the upgrade, and rolls back", () => {
+      const before = install(installed);
+      helm([...upgrade, "--reset-then-reuse-values"]);
+      expect(readManifest()).toEqual(renderChart(installed, "--no-hooks"));
+      expectRollback(before);
+    });
+
+    test("is refused with --reuse-values, and gets the new defaults once the removed ones are dropped", () => {
+      install(installed);
+      expectRefusedUpgrade("--reuse-values", ["compatibilityVersion", "create", "podSecurity"]);
+      const added = mergeJson(optionalParts, {
+        commonLabels: { team: "infra" },
+        vault: { image: { tag: "own" }, retention: { daily: "5d" }, resources: { limits: { memory: "4Gi" } } },
+        probing: { resources: { limits: { cpu: 2 } } },
+      });
+      const dropped = { compatibilityVersion: null, guests: { create: null, podSecurity: null } };
+      helm([...upgrade, "--reuse-values"], { ...added, ...dropped });
+      // This flag also passes the defaults that have changed since, as the manual warns.
+      const quorum = { etcd: { image: { tag: "3.6.5-0" } } };
+      expect(readManifest()).toEqual(renderChart({ ...installed, ...added, quorum }, "--no-hooks"));
+    });
+
+    test("with the defaults of 0.2.0 is refused until its removed values are dropped, and keeps its claims", async () => {
+      const before = install({ ...installed, compatibilityVersion: "0.2.0", guests: { cdDrive: true } });
+      const shared = "/api/v1/namespaces/twinrun-guests";
+      const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+      await plane.admin.send("POST", `${shared}/persistentvolumeclaims`, {
+        body: { metadata: { name: "disk" }, spec },
+      });
+      expectRefusedUpgrade("--reset-then-reuse-values", ["compatibilityVersion", "cdDrive"]);
+
+      helm([...upgrade, "--reset-then-reuse-values", "--set=compatibilityVersion=null,guests.cdDrive=null"]);
+      expect(readManifest()).toEqual(renderChart(installed, "--no-hooks"));
+      for (const path of [shared, `${shared}/persistentvolumeclaims/disk`]) {
+        const { status, body } = await plane.admin.send("GET", path);
+        expect([path, status, readText(body, "metadata", "deletionTimestamp")]).toEqual([path, 200, undefined]);
+      }
+      const role = "/apis/rbac.authorization.k8s.io/v1/namespaces/twinrun-guests/roles/twinrun-operator";
+      expect(await plane.admin.send("GET", role)).toMatchObject({ status: 404 });
+
+      expectRollback(before);
+      expect(await plane.admin.send("GET", role)).toMatchObject({ status: 200 });
+    });
 
     test("is also upgraded on a cluster with VMs", () => {
       expect(existsSync(join(import.meta.dirname, `../e2e/long/upgrade-${release.replaceAll(".", "-")}.test.ts`))).toBe(

@@ -145,15 +145,14 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the poli
     expect(await tryCreate(kind, specOf("others"))).toBeUndefined();
   });
 
-  test("a restore or deletion must name its real requester", async () => {
+  test("every request must name its real requester", async () => {
     for (const user of ["ann", 'SHOP\\"ann"']) {
       expect(await tryRequest(user, requestOf(user))).toBeUndefined();
     }
-    const disguised = requestOf(undefined, "Take").replace(/}$/, ',"action":"Restore"}');
-    for (const text of [requestOf("anna"), requestOf(undefined), requestOf(undefined, "Delete"), disguised]) {
+    const anonymous = (["Take", "Delete", "Restore"] as const).map((action) => requestOf(undefined, action));
+    for (const text of [requestOf("anna"), ...anonymous]) {
       expect(await tryRequest("ann", text)).toContain('must begin with your user name, {"who":"ann",');
     }
-    expect(await tryRequest("ann", requestOf(undefined, "Take"))).toBeUndefined();
   });
 
   test("the vault's roles allow its commands, but no shell, no other pod, and for a viewer no change", async () => {
@@ -203,17 +202,5 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the poli
     expect(await exec("admin", relay("write", "ann"))).toContain("your own name");
     expect(await exec("admin", relay("write", "admin"), "twinrun-operator")).toContain("cannot get resource");
     expect(await exec("ann", relay("read", "ann"))).toContain("cannot get resource");
-  }, 240_000);
-
-  test("an upgraded installation admits earlier plugins, Harvester's backups and stale copies, but no forged name", async () => {
-    await applyPolicies({ compatibilityVersion: "0.2.0" });
-    await waitForRefusal(() => tryRequest("ann", requestOf(undefined)), undefined);
-    await waitForRefusal(() => tryCreate("VirtualMachineBackup", { source: vm("books") }), undefined);
-    expect(await tryRequest("ann", requestOf("bob"))).toContain("must begin with your user name");
-    await waitForRefusal(
-      () => tryCreate("VolumeSnapshot", { source: { persistentVolumeClaimName: "stale" } }),
-      undefined,
-    );
-    expect(await tryCreate("VirtualMachineRestore", { target: vm("books") })).toContain("protected by Twinrun");
   }, 240_000);
 });

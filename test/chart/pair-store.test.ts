@@ -68,19 +68,7 @@ describeWith(["helm"], import.meta.filename)("the values of a pair store", () =>
     expect(own.map(({ kind }) => kind).sort()).toEqual(["DaemonSet", "ServiceAccount"]);
   });
 
-  test("a change from Leases replaces no agent, and the old pods' anti-affinity does not delay the new ones", () => {
-    const [before, after] = [renderChart({ quorum: { store: "lease" } }), renderChart(withPair({}))];
-    expect(findPodSpec(after, "DaemonSet twinrun-agent")).toEqual(findPodSpec(before, "DaemonSet twinrun-agent"));
-    const [old, next] = [before, after].map(
-      (objects) =>
-        objects.find(({ apiVersion, metadata }) => apiVersion === "apps/v1" && metadata.name === "twinrun-quorum")
-          ?.spec,
-    );
-    expect(next?.["selector"]).not.toEqual(old?.["selector"]);
-  });
-
-  test("the notes warn of Leases, and of a pair without a witness", () => {
-    expect(renderNotes("--set", "quorum.store=lease")).toMatch(/WARNING[^]*quorum.store=pair/);
+  test("the notes warn of a pair without a witness", () => {
     expect(renderNotes("--set", "quorum.store=pair,quorum.witness.kind=none")).toMatch(/WARNING.*split brain/);
   });
 });

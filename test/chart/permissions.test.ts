@@ -1,6 +1,6 @@
 /**
  * Permission tests with real Helm and a real API server: each service account's RBAC rules, the admission policies, and
- * what remains after uninstalling. There are no nodes, so no pods run. Skipped with installation advice if the tools
+ * what remains after uninstalling. There are no kubelets, so no pods run. Skipped with installation advice if the tools
  * are missing.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
@@ -110,9 +110,7 @@ const rbac = /cannot \w+ (resource|path)/;
 function installChart(): void {
   const { status, stdout, stderr } = runHelm(
     ...["install", "twinrun", chartPath, "--namespace", systemNamespace, "--create-namespace"],
-    ...["--kubeconfig", plane.kubeconfigPath, "--set", "quorum.store=lease"],
-    // As after an upgrade. test/chart/long/upgrade-behavior.test.ts checks the operator of a new installation.
-    ...["--set", "guests.namespace=twinrun-guests"],
+    ...["--kubeconfig", plane.kubeconfigPath],
   );
   expect({ status, stdout, stderr }).toMatchObject({ status: 0 });
 }
@@ -184,6 +182,10 @@ async function waitForPolicies(): Promise<void> {
 (remedy === undefined ? describe : describe.skip)("the chart on a real API server", () => {
   beforeAll(async () => {
     plane = await startControlPlane({ with: ["kube-controller-manager"] });
+    // The chart's etcd needs three nodes.
+    for (const name of ["node-a", "node-b", "node-c"]) {
+      await requestAsAdmin("POST", "/api/v1/nodes", { metadata: { name } });
+    }
     installChart();
     await requestAsAdmin("POST", "/api/v1/namespaces", { metadata: { name: shop } });
     for (const crd of kubevirtCrds) {
@@ -206,13 +208,17 @@ async function waitForPolicies(): Promise<void> {
   }, startMsMax);
 
   test("Helm finds nothing to change when it is applied again", () => {
-    const before = renderChart({ quorum: { store: "lease" } });
+    const readManifest = (): string =>
+      runHelm("get", "manifest", "twinrun", "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath)
+        .stdout;
+    const before = readManifest();
+    expect(before).toContain("twinrun-operator");
     const { status, stderr } = runHelm(
       ...["upgrade", "twinrun", chartPath, "--namespace", systemNamespace, "--reuse-values"],
-      ...["--kubeconfig", plane.kubeconfigPath, "--no-hooks"], // There is no node to run them.
+      ...["--kubeconfig", plane.kubeconfigPath, "--no-hooks"], // There is no kubelet to run them.
     );
     expect({ status, stderr }).toMatchObject({ status: 0 });
-    expect(renderChart({ quorum: { store: "lease" } })).toEqual(before);
+    expect(readManifest()).toBe(before);
   });
 
   test("prints the KubeVirt setup steps for the chosen hook mode", () => {
@@ -240,7 +246,6 @@ async function waitForPolicies(): Promise<void> {
       "guest-stops",
       "machine-deletion",
       "one-protection",
-      "guest-records",
       "guest-template",
       "owner-overrides",
       "primary-deletion",
@@ -273,7 +278,7 @@ async function waitForPolicies(): Promise<void> {
     const accounts = { operator, agent: agentOf("node-a"), quorum, tenant };
     const lines: string[] = [];
     for (const [name, caller] of Object.entries(accounts)) {
-      for (const namespace of [systemNamespace, "twinrun-guests", shop, "kube-system"]) {
+      for (const namespace of [systemNamespace, shop, "kube-system"]) {
         lines.push(`${name} in ${namespace}`, ...(await listPermissions(caller, namespace)).map((line) => `  ${line}`));
       }
     }
@@ -387,8 +392,6 @@ async function waitForPolicies(): Promise<void> {
   });
 
   describe("the quorum", () => {
-    const lease = (name: string): Json => ({ apiVersion: "coordination.k8s.io/v1", kind: "Lease", metadata: { name } });
-
     test("shares its namespace with the operator's Lease, the only one that a tenant may read", async () => {
       const path = leases(systemNamespace);
       // No operator runs here, so a permitted request finds nothing.
@@ -398,28 +401,15 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(tenant, "GET", path), rbac);
     });
 
-    test("stores records in Leases of its namespace", async () => {
-      expectSuccess(await send(quorum, "POST", leases(systemNamespace), { body: lease("guest") }));
-      expectSuccess(await send(quorum, "GET", `${leases(systemNamespace)}?limit=1`));
-      const read = await send(quorum, "GET", `${leases(systemNamespace)}/guest`);
-      expectSuccess(read);
-      const { metadata } = read.body as { metadata: { resourceVersion: string } };
-      const body = { metadata: { resourceVersion: metadata.resourceVersion, annotations: { record: "{}" } } };
-      const change = { body, type: "application/merge-patch+json" };
-      expectSuccess(await send(quorum, "PATCH", `${leases(systemNamespace)}/guest`, change));
-    });
-
     test.each([
-      ["list Leases elsewhere", "GET", leases("default")],
-      ["delete a record", "DELETE", `${leases(systemNamespace)}/guest`],
-      ["read Leases elsewhere", "GET", `${leases("default")}/guest`],
+      ["list Leases", "GET", leases(systemNamespace)],
       ["read GuestPairs", "GET", pairs],
       ["read Secrets", "GET", `/api/v1/namespaces/${systemNamespace}/secrets/twinrun-ca`],
     ])("does not %s", async (_what, method, path) => {
       expectRefused(await send(quorum, method, path), rbac);
     });
 
-    test("has no permissions when its store is an etcd", () => {
+    test("is bound to no role", () => {
       const objects = renderChart();
       const bound = objects.filter(
         ({ kind, ...rest }) => kind.endsWith("RoleBinding") && JSON.stringify(rest).includes("twinrun-quorum"),
@@ -433,7 +423,6 @@ async function waitForPolicies(): Promise<void> {
       ["lists ProtectedVMs everywhere", "GET", `${twinrun}/protectedvms`],
       ["creates GuestPairs", "POST", `${pairs}?dryRun=All`, inSystem({ ...buildGuestPair(), metadata: { name: "x" } })],
       ["creates replicas", "POST", `${vmis(shop)}?dryRun=All`, vmi("web-1", guestMarks)],
-      ["creates second replicas", "POST", `${vmis("twinrun-guests")}?dryRun=All`, vmi("web-2", guestMarks)],
       ["reads nodes", "GET", "/api/v1/nodes"],
       ["reads where volumes can be used", "GET", "/api/v1/persistentvolumes"],
       ["reads which claims can be expanded", "GET", "/apis/storage.k8s.io/v1/storageclasses"],
@@ -441,12 +430,6 @@ async function waitForPolicies(): Promise<void> {
       ["reads why pods of guests do not start", "GET", "/api/v1/pods?labelSelector=twinrun.dev/guest"],
       ["reads addresses of etcd", "GET", `/api/v1/namespaces/${systemNamespace}/services`],
       ["makes volumes", "GET", `/api/v1/namespaces/${shop}/persistentvolumeclaims`],
-      [
-        "copies Secrets beside second sides",
-        "POST",
-        "/api/v1/namespaces/twinrun-guests/secrets?dryRun=All",
-        { metadata: { name: "s" } },
-      ],
       [
         "keeps certificates",
         "POST",
@@ -473,6 +456,7 @@ async function waitForPolicies(): Promise<void> {
     });
 
     test.each<[string, string, string, unknown?]>([
+      ["read a Secret of a tenant", "GET", `/api/v1/namespaces/${shop}/secrets/password`],
       ["list Secrets of tenants", "GET", `/api/v1/namespaces/${shop}/secrets`],
       ["delete volumes themselves", "DELETE", "/api/v1/persistentvolumes/x"],
       [
@@ -695,7 +679,6 @@ async function waitForPolicies(): Promise<void> {
     test.each([
       ["GuestPairs", "GET", pairs],
       ["ProtectedVMs of others", "GET", `${twinrun}/namespaces/default/protectedvms`],
-      ["second sides", "GET", vmis("twinrun-guests")],
     ])("does not see %s", async (_what, method, path) => {
       expectRefused(await send(tenant, method, path), rbac);
     });
@@ -1014,12 +997,30 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(administrator, "DELETE", `${crds}?dryRun=All`), message);
     });
 
-    test("deletes the namespaces of Twinrun then; others may be", async () => {
-      const message = byPolicy("crd-deletion");
-      for (const name of [systemNamespace, "twinrun-guests"]) {
-        expectRefused(await send(administrator, "DELETE", `/api/v1/namespaces/${name}`), message);
-      }
+    test("deletes the namespace of Twinrun then; others may be", async () => {
+      expectRefused(
+        await send(administrator, "DELETE", `/api/v1/namespaces/${systemNamespace}`),
+        byPolicy("crd-deletion"),
+      );
       expectSuccess(await send(administrator, "DELETE", `/api/v1/namespaces/${shop}?dryRun=All`));
+    });
+
+    test("deletes a namespace that has a replica of another namespace's VM", async () => {
+      const remove = (name: string): Promise<ApiResponse> =>
+        send(administrator, "DELETE", `/api/v1/namespaces/${name}?dryRun=All`);
+      await requestAsAdmin("POST", "/api/v1/namespaces", { metadata: { name: "shared" } });
+      expectSuccess(await remove("shared"));
+      const sides = [buildSide("node-a"), buildSide("node-b", { vmi: { namespace: "shared", name: "old" } })];
+      const metadata = { name: "old", annotations: { "twinrun.dev/protected-vm": "shop/old" } };
+      await requestAsAdmin("POST", pairs, { ...buildGuestPair({ guest: "old", sides }), metadata });
+      let response = await remove("shared");
+      for (let tries = 0; tries < 100 && response.status < 300; tries += 1) {
+        await sleep(100); // The policy is evaluated against a cache.
+        response = await remove("shared");
+      }
+      expectRefused(response, "has a replica of VM old");
+      expectSuccess(await remove(shop));
+      await requestAsAdmin("DELETE", `${pairs}/old`);
     });
 
     test("protects a VirtualMachine twice", async () => {
@@ -1176,21 +1177,6 @@ async function waitForPolicies(): Promise<void> {
       const none = { "twinrun.dev/last-override": null };
       expectSuccess(await send(tenant, "PATCH", `${own}/web`, annotated(none)));
       await requestAsAdmin("DELETE", `${own}/web`);
-    });
-
-    test("deletes or changes the quorum's record of a guest while it is protected", async () => {
-      const records = leases(systemNamespace);
-      const record = (name: string, guest: string): Json =>
-        inSystem({ metadata: { name, labels: { "twinrun.dev/guest": guest } } });
-      await requestAsAdmin("POST", records, record("guest-shop.web", "shop.web"));
-      await requestAsAdmin("POST", records, record("guest-gone", "gone"));
-      expectRefused(await send(administrator, "DELETE", `${records}/guest-shop.web`), byPolicy("guest-records"));
-      expectRefused(await send(administrator, "DELETE", `${records}?dryRun=All`), byPolicy("guest-records"));
-      const patch = { body: { metadata: { annotations: { a: "b" }, labels: null } }, type: jsonMergePatch };
-      expectRefused(await send(administrator, "PATCH", `${records}/guest-shop.web`, patch), byPolicy("guest-records"));
-      expectSuccess(await send(quorum, "PATCH", `${records}/guest-shop.web?dryRun=All`, patch));
-      expectSuccess(await send(administrator, "DELETE", `${records}/guest-gone`));
-      expectSuccess(await send(operator, "DELETE", `${records}/guest-shop.web`));
     });
   });
 

@@ -71,7 +71,7 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
 
   test.each(["etcd", "arbiter"])("puts only the quorum on a witness node with the role %s", (role) => {
     const key = `node-role.kubernetes.io/${role}`;
-    const specs = listPodSpecs(renderChart({ compatibilityVersion: "0.4.0" }));
+    const specs = listPodSpecs(renderChart());
     const tolerant = specs.filter(({ spec }) => JSON.stringify(spec["tolerations"] ?? []).includes(key));
     expect(tolerant.map(({ name }) => name).sort()).toEqual([
       "Deployment twinrun-quorum",

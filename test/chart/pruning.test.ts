@@ -16,13 +16,14 @@ const isRetainedByHelm = ({ metadata }: ChartObject): boolean =>
 const listNames = (objects: readonly ChartObject[]): string[] =>
   objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`).sort();
 
-const renderAll = (values: Json = {}): readonly ChartObject[] =>
-  renderChart({ ...optionalParts, guests: { namespace: "twinrun-guests" }, ...values });
+const renderAll = (values: Json = {}): readonly ChartObject[] => renderChart({ ...optionalParts, ...values });
 
 describeWith(["helm"], import.meta.filename)("GitOps tools", () => {
   test("retain whatever Helm retains", () => {
     const retained = renderAll().filter(isRetainedByHelm);
-    expect(new Set(retained.map(({ kind }) => kind))).toEqual(new Set(["CustomResourceDefinition", "Namespace"]));
+    expect(new Set(retained.map(({ kind }) => kind))).toEqual(
+      new Set(["CustomResourceDefinition", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]),
+    );
     expect(listNames(retained.filter((object) => !isExempt(object)))).toEqual([]);
   });
 
@@ -31,17 +32,18 @@ describeWith(["helm"], import.meta.filename)("GitOps tools", () => {
     expect(listNames(objects.filter(isExempt))).toEqual(["Namespace twinrun"]);
   });
 
-  test("also retain the guard against deletion and etcd's addresses, and nothing else", () => {
+  test("also retain the guards against deletion and etcd's addresses, and nothing else", () => {
     const others = renderAll({ crds: { keep: false } }).filter((object) => !isRetainedByHelm(object));
     expect(listNames(others.filter(isExempt))).toEqual([
       ...["Service twinrun-etcd-0", "Service twinrun-etcd-1", "Service twinrun-etcd-2"],
-      "ValidatingAdmissionPolicy twinrun-crd-deletion",
-      "ValidatingAdmissionPolicyBinding twinrun-crd-deletion",
+      ...["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"].flatMap((kind) =>
+        ["adopted-vm-data", "crd", "vm-data", "vm"].map((name) => `${kind} twinrun-${name}-deletion`),
+      ),
     ]);
   });
 
   test("retain the deletion protection, and Helm retains that of the vault", () => {
-    const objects = renderAll({ admissionPolicies: { denyVmDeletion: true } });
+    const objects = renderAll();
     const guards = objects.filter(({ metadata }) => /(vm|data|vault)-deletion$/.test(metadata.name));
     expect(guards.map(isExempt)).toEqual(Array<boolean>(8).fill(true));
     expect(listNames(guards.filter(isRetainedByHelm))).toEqual([

@@ -43,7 +43,12 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
 (remedy === undefined ? describe : describe.skip)("the chart", () => {
   test("lints, in every form", () => {
-    for (const set of ["quorum.store=lease", "quorum.store=etcd", "crds.install=false", "hook.mode=NetworkBinding"]) {
+    for (const set of [
+      "quorum.store=pair,quorum.witness.kind=none",
+      "quorum.store=etcd",
+      "crds.install=false",
+      "hook.mode=NetworkBinding",
+    ]) {
       const { status, stdout } = runHelm("lint", "--strict", chartPath, "--set", set);
       expect({ set, status, stdout }).toMatchObject({ status: 0 });
     }
@@ -72,6 +77,8 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
   test.each<[string, Json, string]>([
     ["an unknown store", { quorum: { store: "redis" } }, "/quorum/store"],
+    ["the store lease", { quorum: { store: "lease" } }, "/quorum/store"],
+    ["the hook mode Plugin", { hook: { mode: "Plugin" } }, "/hook/mode"],
     ["an unknown key", { quorum: { stroe: "etcd" } }, "stroe"],
     ["replicas as a text", { operator: { replicas: "two" } }, "/operator/replicas"],
     ["no replica", { quorum: { replicas: 0 } }, "/quorum/replicas"],
@@ -85,7 +92,6 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     ["an etcd that is no URL", { quorum: { etcd: { endpoints: ["10.0.0.9:2379"] } } }, "/quorum/etcd/endpoints/0"],
     ["a prefix without its slash", { quorum: { etcd: { prefix: "twinrun" } } }, "/quorum/etcd/prefix"],
     ["agents without any quorum", { quorum: { install: false } }, "/quorum/externalEndpoints"],
-    ["an unknown Pod Security Standard", { guests: { podSecurity: "open" } }, "/guests/podSecurity"],
     ["a relative directory", { agent: { stateDirectory: "var" } }, "/agent/stateDirectory"],
     ["a duration without its unit", { certManager: { duration: "10" } }, "/certManager/duration"],
     ["an unknown log level", { agent: { logLevel: "loud" } }, "/agent/logLevel"],
@@ -101,8 +107,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
 
   test.each([
     ["the chart's etcd", {}],
-    ["Leases", { store: "lease" }],
-    ["Leases, and an etcd that is not used", { store: "lease", etcd: { endpoints: ["https://10.0.0.9:2379"] } }],
+    ["the pair store", { store: "pair", witness: { kind: "none" } }],
   ])("refuses external quorum servers beside a quorum with %s, which they cannot share", (_store, quorum) => {
     const { status, stderr } = templateChart({ quorum: { ...quorum, externalEndpoints: ["10.0.0.9:7000"] } });
     expect(status).toBe(1);
@@ -170,8 +175,8 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
   });
 
   test("only the agent's container is privileged, and the others have no capabilities", () => {
-    const pods = (["etcd", "lease"] as const).flatMap((store) => listPodSpecs(renderChart({ quorum: { store } })));
-    expect([...new Set(pods.map(({ name }) => name))].sort()).toEqual([
+    const pods = listPodSpecs(renderChart());
+    expect(pods.map(({ name }) => name).sort()).toEqual([
       "DaemonSet twinrun-agent",
       "Deployment twinrun-operator",
       "Deployment twinrun-quorum",
@@ -237,29 +242,16 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     };
     expect(parseOperatorFlags(argsOf({}, "Deployment twinrun-operator"))).toMatchObject({
       settings: {
-        guestsNamespace: "",
-        movesReplicas: true,
+        maxReplicasPerNode: 100,
         hookImage: expect.stringContaining("twinrun-hook:"),
         hookMode: "Sidecar",
         ports: { low: 7_100, high: 8_099 },
       },
     });
-    expect(parseOperatorFlags(argsOf({ compatibilityVersion: "0.1.0" }, "Deployment twinrun-operator"))).toMatchObject({
-      settings: {
-        guestsNamespace: "twinrun-guests",
-        movesReplicas: false,
-        sharesNewReplicas: true,
-        allowsNetworkLoss: true,
-      },
-    });
     const role = ofKind(renderChart(), "ClusterRole").find(({ metadata }) => metadata.name === "twinrun-operator");
     expect(JSON.stringify(role)).not.toContain("secrets");
-    const limits = { guests: { maxReplicasPerNode: 0 }, hook: { allowedSidecarImages: ["*", "example/hook:1"] } };
-    expect(parseOperatorFlags(argsOf(limits, "Deployment twinrun-operator")).settings).toMatchObject({
-      ...limits.guests,
-      ...limits.hook,
-    });
-    // It deletes Leases itself. Only the quorum can delete other records.
+    const limits = { guests: { maxReplicasPerNode: 0 } };
+    expect(parseOperatorFlags(argsOf(limits, "Deployment twinrun-operator")).settings).toMatchObject(limits.guests);
     const quorumOf = (quorum: Json): unknown => {
       const { quorumService, quorum: others } = parseOperatorFlags(argsOf({ quorum }, "Deployment twinrun-operator"));
       return [quorumService, ...others.map(({ host }) => host)];
@@ -268,35 +260,24 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(quorumOf({})).toEqual(["twinrun-quorum"]);
     const sharedEtcd = { endpoints: ["https://10.0.0.9:2379"] };
     expect(quorumOf({ externalEndpoints, etcd: sharedEtcd })).toEqual(["twinrun-quorum", "10.0.0.9"]);
-    expect(quorumOf({ install: false, store: "lease", externalEndpoints })).toEqual([undefined, "10.0.0.9"]);
-    expect(quorumOf({ store: "lease" })).toEqual([undefined]);
-    const lease = argsOf({ quorum: { store: "lease" } }, "Deployment twinrun-quorum");
-    expect(parseQuorumFlags(lease).store.tag).toBe("lease");
+    expect(quorumOf({ install: false, externalEndpoints })).toEqual([undefined, "10.0.0.9"]);
     const etcd = argsOf({}, "Deployment twinrun-quorum");
     expect(parseQuorumFlags(etcd).store.tag).toBe("etcd");
-    const agent = argsOf(
-      { compatibilityVersion: "0.4.0", agent: { uplinks: ["eth0"], verifyWindow: "22:00-05:00 UTC" } },
-      "DaemonSet twinrun-agent",
-    );
+    const agent = argsOf({ agent: { uplinks: ["eth0"], verifyWindow: "22:00-05:00 UTC" } }, "DaemonSet twinrun-agent");
     expect(parseFlags(AGENT_PROGRAM.flags, agent)).toMatchObject({
       uplink: ["eth0"],
       "verify-window": "22:00-05:00 UTC",
     });
-    expect(agent).not.toContain("--no-derive-uplinks");
     expect(agent).not.toContain("--no-relax-conntrack");
-    const optedOut = argsOf(
-      { compatibilityVersion: "0.4.0", agent: { deriveUplinks: false, relaxConntrack: false } },
-      "DaemonSet twinrun-agent",
-    );
+    const optedOut = argsOf({ agent: { relaxConntrack: false } }, "DaemonSet twinrun-agent");
     expect(parseFlags(AGENT_PROGRAM.flags, optedOut)).toMatchObject({
-      "no-derive-uplinks": true,
       "no-relax-conntrack": true,
     });
   });
 
-  test("passes the prober settings to the operator, also with the values of a release without probers", () => {
+  test("passes the prober settings to the operator", () => {
     const settings = readProberSettings(renderChart());
-    expect(settings).toMatchObject({ agentPort: 9_443, securityContext: { runAsUser: 65_532 } });
+    expect(settings).toMatchObject({ agentPort: 7_002, securityContext: { runAsUser: 65_532 } });
     expect(readProberSettings(renderChart({ probing: null }))).toEqual(settings);
     const values = { imagePullSecrets: ["registry"], agent: { metricsPort: 9_444 } };
     expect(readProberSettings(renderChart(values, "--api-versions", "security.openshift.io/v1"))).toEqual({
@@ -307,12 +288,11 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     });
   });
 
-  test("omits probers and the operator's permissions for them when they are disabled", () => {
+  test("omits the probers' settings and permissions when they are disabled, and still confines the operator's pods", () => {
     const objects = renderChart({ probing: { enabled: false } });
-    expect([readProberSettings(objects), namesOf(objects).filter((name) => name.includes("prob"))]).toEqual([
-      undefined,
-      [],
-    ]);
+    expect(readProberSettings(objects)).toBeUndefined();
+    expect(namesOf(objects)).not.toContain("twinrun-operator-probing");
+    expect(namesOf(ofKind(objects, "ValidatingAdmissionPolicyBinding"))).toContain("twinrun-prober-pods");
   });
 
   test("delegates the CAs to cert-manager on request", () => {
@@ -322,7 +302,9 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       );
     expect(kinds({})).toEqual([]);
     expect(kinds({ certManager: { enabled: true } })).toEqual(["twinrun-ca true", "twinrun-etcd-ca true"]);
-    expect(kinds({ certManager: { enabled: true }, quorum: { store: "lease" } })).toEqual(["twinrun-ca true"]);
+    expect(kinds({ certManager: { enabled: true }, quorum: { store: "pair", witness: { kind: "none" } } })).toEqual([
+      "twinrun-ca true",
+    ]);
     const { containers } = findPodSpec(renderChart({ certManager: { enabled: true } }), "Deployment twinrun-operator");
     expect(containers[0]?.args).toContain("--authority=cert-manager");
   });
@@ -381,17 +363,9 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(containers[0]?.args?.join(" ")).toContain(`docker.io/twinrun/twinrun-hook@${digest}`);
   });
 
-  test("puts its objects into its own and the shared namespace, and nowhere else", () => {
-    const places = renderChart({ guests: { namespace: "twinrun-guests" } }).map(({ kind, metadata }) => ({
-      kind,
-      namespace: metadata.namespace,
-    }));
-    const namespaces = new Set(places.map(({ namespace }) => namespace));
-    expect([...namespaces].sort()).toEqual([systemNamespace, "twinrun-guests", undefined].sort());
-    expect(places.filter(({ namespace }) => namespace === "twinrun-guests").map(({ kind }) => kind)).toEqual([
-      "Role",
-      "RoleBinding",
-    ]);
+  test("puts its objects into its own namespace, and nowhere else", () => {
+    const namespaces = new Set(renderChart(optionalParts).map(({ metadata }) => metadata.namespace));
+    expect(namespaces).toEqual(new Set([systemNamespace, undefined]));
   });
 
   describe("the console", () => {
@@ -569,14 +543,12 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
         tlsSecret: "twinrun-operator-tls",
         image,
         pullSecrets: ["one", "two"],
-        allowsSameNamespace: false,
       });
-      const elsewhere = { endpoint: "10.0.0.9:7443", tlsSecret: "vault-operator", requireConsent: false };
+      const elsewhere = { endpoint: "10.0.0.9:7443", tlsSecret: "vault-operator" };
       const { tlsSecret } = elsewhere;
       expect(flagsOf({ vault: elsewhere })).toMatchObject({
         endpoint: { host: "10.0.0.9", port: 7_443 },
         tlsSecret,
-        allowsSameNamespace: true,
       });
     });
   });
@@ -673,25 +645,11 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       expect(JSON.stringify(affinity)).toContain("requiredDuringScheduling");
     });
 
-    test("or in Leases, and then has a token to write them", () => {
-      const objects = renderChart({ quorum: { store: "lease", replicas: 2 } });
-      expect(ofKind(objects, "StatefulSet")).toEqual([]);
-      const spec = findPodSpec(objects, "Deployment twinrun-quorum");
-      expect(spec.containers[0]?.args).toEqual(expect.arrayContaining(["--store=lease"]));
-      expect(spec).not.toHaveProperty("automountServiceAccountToken");
-      expect(findPodSpec(renderChart(), "Deployment twinrun-quorum")).toMatchObject({
-        automountServiceAccountToken: false,
-      });
-    });
-
-    test("defaults to as many replicas as the nodes that the store is designed for", () => {
-      const count = (quorum: object): unknown => {
-        const isQuorum = ({ metadata }: { metadata: { name: string } }): boolean => metadata.name === "twinrun-quorum";
-        return ofKind(renderChart({ quorum }), "Deployment").find(isQuorum)?.["spec"];
-      };
-      expect(count({})).toMatchObject({ replicas: 3 });
-      expect(count({ store: "lease" })).toMatchObject({ replicas: 2 });
-      expect(count({ store: "lease", replicas: 3 })).toMatchObject({ replicas: 3 });
+    test("runs three pods without a token, unless another number is set", () => {
+      const specOf = (quorum: Json): unknown =>
+        ofKind(renderChart({ quorum }), "Deployment").find(({ metadata }) => metadata.name === "twinrun-quorum")?.spec;
+      expect(specOf({})).toMatchObject({ replicas: 3, template: { spec: { automountServiceAccountToken: false } } });
+      expect(specOf({ replicas: 2 })).toMatchObject({ replicas: 2 });
     });
 
     test("or in an etcd of the user's own", () => {

@@ -68,7 +68,6 @@ describeWith(["helm"], import.meta.filename)("values", () => {
     ["console.clusters", [{ ...cluster, name: "local" }]],
     ["console.clusters", [{ ...cluster, server: "https://far:port" }]],
     ["console.oidc", { issuer: "https://login", clientId: "a", scopes: ['"groups"'] }],
-    ["guests.namespace", systemNamespace],
     ["quorum.externalEndpoints", ["10.0.0.9:65536"]],
     ["quorum.etcd.endpoints", ["https://fd00::9:2379"]],
     ["monitoring.otlp.endpoint", "http://collector:otlp"],

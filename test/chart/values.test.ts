@@ -19,6 +19,8 @@ import {
 import { defaultsPath, generateDefaults, generateSchema, schemaPath } from "./generated-values.ts";
 import { podValues, renderWith, zoneAffinity } from "./value-cases.ts";
 
+type GroupSchema = { readonly properties?: Readonly<Record<string, GroupSchema>> };
+
 const allParts = { ...optionalParts, certManager: { enabled: true } };
 const allApis = ["monitoring.coreos.com/v1", "security.openshift.io/v1"].map((api) => `--api-versions=${api}`);
 
@@ -26,6 +28,30 @@ describeWith(["helm"], import.meta.filename)("the chart", () => {
   test("has current generated files (make generate)", () => {
     expect(readFileSync(defaultsPath, "utf8")).toBe(generateDefaults());
     expect(JSON.parse(readFileSync(schemaPath, "utf8"))).toEqual(generateSchema());
+  });
+
+  test("refuses an unknown name in every group of values", () => {
+    const listGroups = ({ properties = {} }: GroupSchema, path: readonly string[]): (readonly string[])[] => [
+      path,
+      ...Object.entries(properties).flatMap(([key, each]) => (each.properties ? listGroups(each, [...path, key]) : [])),
+    ];
+    // A parent chart's global values are not this chart's to refuse.
+    const groups = listGroups(generateSchema(), []).filter(([first]) => first !== "global");
+    const nameOf = (path: readonly string[]): string => `unknown-${path.join("-")}-name`;
+    const { status, stderr } = templateChart(
+      {},
+      ...groups.map((path) => `--set=${[...path, nameOf(path)].join(".")}=1`),
+    );
+    expect(groups).toContainEqual(["quorum", "pair"]);
+    expect({ status, unnamed: groups.filter((path) => !stderr.includes(nameOf(path))) }).toEqual({
+      status: 1,
+      unnamed: [],
+    });
+  });
+
+  test("removes the quorum's tolerations for a null", () => {
+    const objects = renderChart({ quorum: { tolerations: null } });
+    expect(findPodSpec(objects, "StatefulSet twinrun-etcd-0")).not.toHaveProperty("tolerations");
   });
 
   test("takes pull secrets as names, as objects and from global", () => {

@@ -108,7 +108,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager", "helm"], impo
     directory = mkdtempSync(join(tmpdir(), "twinrun-vm-chart-"));
     mkdirSync(join(directory, "templates"));
     writeFileSync(join(directory, "Chart.yaml"), stringify({ apiVersion: "v2", name: "vm", version: "1.0.0" }));
-    const chart = renderChart({ compatibilityVersion: "0.4.0", snapshots: { enabled: true } });
+    const chart = renderChart({ snapshots: { enabled: true } });
     policies = chart.filter(({ metadata }) => /(vm|data|vault)-deletion$/.test(metadata.name));
     plane = await startControlPlane({ with: ["kube-controller-manager"] });
     cluster = Cluster.fromKubeconfig(plane.kubeconfigPath);

@@ -39,12 +39,3 @@ test("install.yaml creates its namespace first, and has no secret, nothing rando
   expect(text).not.toMatch(/PRIVATE KEY|helm[.]sh\/hook/);
   expect(renderInstallYaml(archive, [])).toBe(text);
 });
-
-test("the install file for the defaults of 0.2.0 retains the shared namespace, and has no guard that stops the operator", () => {
-  const text = renderInstallYaml(archive, [], "0.2.0");
-  const namespaces = parseObjects(text).filter(({ kind }) => kind === "Namespace");
-  expect(namespaces.map(({ metadata }) => metadata.name)).toEqual(["twinrun", "twinrun-guests"]);
-  // The guard stops only an installation that would lose something of a later release.
-  expect(text).not.toContain("--assumed=");
-  expect(text).toContain("--reverted=listenOnIPv6@0.3.0");
-});

@@ -11,26 +11,23 @@ export type CommandLineComparison = { readonly acceptedCount: number; readonly c
 
 type Parser = {
   readonly parseCommandLine: typeof parseCommandLine;
-  readonly parseResizeFlags?: typeof parseResizeFlags;
+  readonly parseResizeFlags: typeof parseResizeFlags;
 };
-/** Up to 0.4.0, a command lists only the names of its flags. */
-type Command = Omit<CommandSpec, "flags"> & { readonly flags: CommandSpec["flags"] | readonly string[] };
-type Plugin = Parser & { readonly COMMANDS: Readonly<Record<string, Command>> };
+type Plugin = Parser & { readonly COMMANDS: Readonly<Record<string, CommandSpec>> };
 
 const VALUES = ["0", "9", "10", "3600", "50ms", "1m30s", "2Gi", "a,b", "a=1Gi", "now", "2027-01-31T02:00Z"];
 const NOW_MS = Date.parse("2027-01-01T00:00Z");
 
 async function loadPlugin(tree: string): Promise<Plugin> {
-  const paths = globSync(join(tree, "src/**/cli/**/{command-line,command-table,run-resize,resize}.ts"));
+  const paths = globSync(join(tree, "src/**/cli/**/{command-line,command-table,resize}.ts"));
   const modules = await Promise.all(paths.map((path): Promise<unknown> => import(path)));
   return Object.assign({}, ...modules) as Plugin;
 }
 
-function listLines([name, { flags, outputs, arguments: arity }]: readonly [string, Command]): readonly string[][] {
+function listLines([name, { flags, outputs, arguments: arity }]: readonly [string, CommandSpec]): readonly string[][] {
   const words = [name, ...new Array<string>(arity.min).fill("web")];
   const endings = ["", ...[...VALUES, ...(outputs ?? [])].map((value) => `=${value}`)];
-  const names: readonly string[] = Array.isArray(flags) ? flags : Object.keys(flags);
-  return [...names, ...Object.keys(COMMON_FLAGS).filter((flag) => flag !== "help")]
+  return [...Object.keys(flags), ...Object.keys(COMMON_FLAGS).filter((flag) => flag !== "help")]
     .flatMap((flag) => [`--no-${flag}`, ...endings.map((ending) => `--${flag}${ending}`)])
     .map((flag) => [...words, flag]);
 }
@@ -42,7 +39,7 @@ function interpret(parser: Parser, line: readonly string[]): unknown {
     const { command, names, texts, numbers } = invocation;
     // The field for negated switches has been renamed.
     const switches = Object.values(invocation).filter((field) => field instanceof Set);
-    const restartAt = command === "resize" ? parser.parseResizeFlags?.(invocation, NOW_MS).restartAt : undefined;
+    const restartAt = command === "resize" ? parser.parseResizeFlags(invocation, NOW_MS).restartAt : undefined;
     return [resolveCommandName(command), names, switches, [...texts, ...numbers].join(), restartAt];
   } catch {
     return undefined;

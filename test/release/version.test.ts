@@ -5,7 +5,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readNotes } from "../../config/release/notes.ts";
 import { isLoopback, parseRegistry } from "../../config/release/registry.ts";
-import { listChartChanges, listEarlierReleases, recordRelease, validateCheckout } from "../../config/release/tags.ts";
+import {
+  listChartChanges,
+  listEarlierReleases,
+  recordRelease,
+  resolveRelease,
+  validateCheckout,
+} from "../../config/release/tags.ts";
 import { checkout, listOutdatedCopies, readVersion, VERSION_PATTERN } from "../../config/release/version.ts";
 import { commitAll } from "./scratch-repository.ts";
 
@@ -26,12 +32,11 @@ describe("this checkout", () => {
     expect(chart?.text).not.toContain(readVersion());
   });
 
-  test("every earlier version in the changelog is one to upgrade from (fix: git fetch --tags)", () => {
+  test("every earlier version in the changelog is a known release (fix: git fetch --tags)", () => {
     const changelog = readFileSync(join(checkout, "CHANGELOG.md"), "utf8");
     const described = changelog.match(new RegExp(`(?<=^## )${VERSION_PATTERN}$`, "gm")) ?? [];
-    const known = [readVersion(), ...listEarlierReleases().map(({ version }) => version)];
     expect(described).toContain("0.2.0");
-    expect(described.filter((version) => !known.includes(version))).toEqual([]);
+    expect(described.filter((version) => version !== readVersion() && resolveRelease(version) === version)).toEqual([]);
   });
 
   test("the version has release notes", () => {
@@ -92,10 +97,10 @@ describe("the record of releases", () => {
 
   test("once the version is raised, the release is one to upgrade from", () => {
     recordRelease(commit, root);
-    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"]);
+    expect(listEarlierNames()).toEqual(["0.5.0"]);
     write("package.json", '{ "version": "1.1.0" }');
     expect(commitAll(root)).toBe(validateCheckout(root));
-    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "1.0.0"]);
+    expect(listEarlierNames()).toEqual(["0.5.0", "1.0.0"]);
     expect(listEarlierReleases(root).at(-1)?.ref).toBe("v1.0.0");
   });
 });

@@ -2,8 +2,6 @@
 #
 # The chart with its own values: a quorum over an etcd of three. Set image names and values by an overlay, or use the chart. There
 # is no guard against removal here, as kustomize has no hooks.
-#
-# This base has the defaults of 0.3.0. For a new installation, use the newest of the overlays ../defaults-*.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -7367,7 +7367,7 @@ rules:
     verbs: [update]
 ---
 # Source: twinrun/templates/operator/probing.yaml
-# Additional operator permissions for probing. policies/prober-pods.yaml restricts them to prober pods.
+# Additional operator permissions for probing.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -7381,9 +7381,6 @@ metadata:
     app.kubernetes.io/version: 0.6.0
     helm.sh/chart: twinrun-0.6.0
 rules:
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [create, delete]
   # The probers' certificate. With resourceNames, `create` allows only server-side apply.
   - apiGroups: [""]
     resources: [secrets]
@@ -7440,7 +7437,7 @@ rules:
   - apiGroups: [""]
     resources: [pods, namespaces]
     verbs: [list, watch]
-  # The pods that read CDs. policies/cd-pods.yaml and policies/prober-pods.yaml exclude all others.
+  # CD pods, probers and placeholders. policies/cd-pods.yaml, policies/prober-pods.yaml and agent/reservation.yaml restrict them.
   - apiGroups: [""]
     resources: [pods]
     verbs: [create, delete]
@@ -7724,14 +7721,11 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Placeholders that reserve memory for the engines.
+  # The template of the placeholders that reserve memory for the engines.
   - apiGroups: [""]
     resources: [podtemplates]
     resourceNames: [twinrun-reservation]
     verbs: [get]
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [create, delete]
   # Rolling replacement of etcd members and agents, and moving a spare operator. Pod names are not known in advance.
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets, controllerrevisions]
@@ -7751,10 +7745,10 @@ rules:
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Leader election, and quorum records with quorum.store=lease.
+  # Leader election, and who has a VM's console open. The upgrade guard lists them.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    verbs: [get, list, watch, create, update, patch, delete]
+    verbs: [get, list, create, update, delete]
 ---
 # Source: twinrun/templates/agent/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -8008,7 +8002,7 @@ spec:
         - name: node-probe
           image: "docker.io/twinrun/twinrun:0.6.0"
           imagePullPolicy: IfNotPresent
-          # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
+          # The agent has to start even if the probe throws.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
           # The agent's ports are declared here, where Prometheus discovers them but the scheduler does not reserve them. Reserved
           # host ports would block a second agent pod during an upgrade.
@@ -8171,6 +8165,7 @@ spec:
             - --ports=7100-8099
             - --quorum-service=twinrun-quorum
             - --renew-launchers=true
+            - --max-replicas-per-node=100
             - --health=[::]:8081
             - --metrics=[::]:9443
             - --streams=[::]:10250
@@ -9067,7 +9062,7 @@ spec:
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/crd-deletion.yaml
-# Blocks deletion of Twinrun's CRDs and namespaces while a VM is protected, because that would tear down its replicas. Evaluated
+# Blocks deletion of Twinrun's CRDs and namespace while a VM is protected, because that would tear down its replicas. Evaluated
 # for each GuestPair. failurePolicy is Ignore, because the lookup fails once the CRD is gone.
 # A GitOps tool that pruned this policy would succeed with the denied deletion at its next attempt.
 apiVersion: admissionregistration.k8s.io/v1
@@ -9102,12 +9097,19 @@ spec:
     # request.name is empty for a collection delete.
     - name: of-twinrun
       expression: >-
-        oldObject != null && oldObject.metadata.name in
-        ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev', 'twinrun']
+        oldObject != null && (request.resource.resource == 'namespaces'
+        || oldObject.metadata.name in ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev'])
   validations:
-    - expression: "false"
+    - expression: request.resource.resource == 'namespaces' && oldObject.metadata.name != 'twinrun'
       messageExpression: >-
         'VM ' + params.spec.guest + ' is protected: delete every ProtectedVM first (kubectl get protectedvms --all-namespaces)'
+      reason: Forbidden
+    # A stored GuestPair can have a replica outside its VM's namespace, where vm-deletion.yaml finds no ProtectedVM.
+    - expression: >-
+        params.spec.guest.startsWith(oldObject.metadata.name + '.')
+        || params.spec.sides.all(side, side.vmi.namespace != oldObject.metadata.name)
+      messageExpression: >-
+        'this namespace has a replica of VM ' + params.spec.guest + ', and perhaps its newest disks: move that replica first'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-devices.yaml
@@ -10164,7 +10166,7 @@ spec:
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/snapshot-requests.yaml
-# A restore or the deletion of a snapshot discards data, so its record must name the real requester. The request starts with the user
+# A restore or the deletion of a snapshot discards data, so every request must name the real requester. It starts with the user
 # name, and the operator rejects a name in any other place. It also ignores a request that an object was created with.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -10197,15 +10199,11 @@ spec:
     - name: prefix
       expression: >-
         '{"who":"' + request.userInfo.username.replace('\\', '\\\\').replace('"', '\\"') + '",'
-    - name: mayBeAnonymous
-      # A new snapshot, exactly as the plugin of 0.2.0 requests it.
-      expression: >-
-        variables.text.matches('^[{]"id":"[^"]*","action":"Take","target":"[^"]*","basis":"[^"]*"[}]$')
   validations:
-    - expression: variables.text.startsWith(variables.prefix) || variables.mayBeAnonymous
+    - expression: variables.text.startsWith(variables.prefix)
       messageExpression: >-
         'annotation twinrun.dev/snapshot-request must begin with your user name, ' + variables.prefix
-        + ': use kubectl twinrun snapshot or restore, of release 0.3.0 or later'
+        + ': use kubectl twinrun snapshot or restore'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/stale-claims.yaml

@@ -136,13 +136,7 @@ describeWith(["etcd", "kube-apiserver", "helm4"], import.meta.filename)("Helm 4"
     server = Cluster.fromKubeconfig(
       plane.writeKubeconfig("operator", await plane.ca.issue({ name: "operator", subject })),
     );
-    const rendered = await runHelm4(
-      "template",
-      "twinrun",
-      chartPath,
-      "--namespace=twinrun",
-      "--set=compatibilityVersion=0.5.0",
-    );
+    const rendered = await runHelm4("template", "twinrun", chartPath, "--namespace=twinrun");
     const ofKind = (prefix: string) => parseObjects(rendered).filter(({ kind }) => kind.startsWith(prefix));
     const namespace = { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop" } };
     for (const object of [

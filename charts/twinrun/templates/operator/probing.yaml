@@ -1,6 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if include "twinrun.probing" . }}
-# Additional operator permissions for probing. policies/prober-pods.yaml restricts them to prober pods.
+# Additional operator permissions for probing.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9,9 +9,6 @@ metadata:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 rules:
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [create, delete]
   # The probers' certificate. With resourceNames, `create` allows only server-side apply.
   - apiGroups: [""]
     resources: [secrets]

@@ -47,9 +47,6 @@ metadata:
   {{- include "twinrun.annotations" (list .) }}
 rules:
   - apiGroups: [""]
-    resources: [pods]
-    verbs: [create, delete]
-  - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
   {{- if include "twinrun.isOpenShift" . }}
