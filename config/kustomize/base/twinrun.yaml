@@ -9106,7 +9106,8 @@ spec:
       reason: Forbidden
     # A stored GuestPair can have a replica outside its VM's namespace, where vm-deletion.yaml finds no ProtectedVM.
     - expression: >-
-        params.spec.guest.startsWith(oldObject.metadata.name + '.')
+        params.metadata.?annotations[?'twinrun.dev/protected-vm'].optMap(vm, vm.split('/')[0]).orValue(oldObject.metadata.name)
+        == oldObject.metadata.name
         || params.spec.sides.all(side, side.vmi.namespace != oldObject.metadata.name)
       messageExpression: >-
         'this namespace has a replica of VM ' + params.spec.guest + ', and perhaps its newest disks: move that replica first'
