@@ -1,15 +1,13 @@
-/** The change-over from Leases, with real pair store processes and a fake API. */
+/** The publication of the pair store, with real pair store processes and a fake API. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type PairServers, preparePairServers } from "../../test/fixtures/quorum/pair-servers.ts";
-import { aRecord } from "../../test/fixtures/quorum/records.ts";
 import type { KubeObject, ResourceKind } from "../platform/kube/kube-object.ts";
 import { issueCertificate } from "../platform/net/pki.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { PairStoreController, type PairStoreControllerOptions } from "./pair-store-controller.ts";
 
-const record = aRecord({ guest: "web", term: 7, version: 21 });
 const aPod = (name: string, uid: string, nodeName: string): object => ({
   kind: "Pod",
   metadata: { name, ownerReferences: [{ uid }] },
@@ -23,16 +21,7 @@ const objects = new Set([
   { kind: "DaemonSet", metadata: { name: "twinrun-quorum", uid: "set" }, status: { desiredNumberScheduled: 2 } },
   aPod("pair-a", "set", "a"),
   aPod("pair-b", "set", "b"),
-  aPod("lease-pod", "replica-set", "c"),
-  {
-    kind: "Lease",
-    metadata: {
-      name: "guest-web",
-      resourceVersion: "1",
-      labels: { "twinrun.dev/guest": "web" },
-      annotations: { "twinrun.dev/quorum-record": JSON.stringify(record) },
-    },
-  },
+  aPod("etcd-quorum-pod", "replica-set", "c"),
 ] as KubeObject[]);
 const list = (kind: string): KubeObject[] => [...objects].filter((each) => each.kind === kind);
 const remove = (name: string): void => objects.forEach((each) => each.metadata.name === name && objects.delete(each));
@@ -49,11 +38,6 @@ const cluster = {
     objects.add(object);
     writes.push(object.kind);
     return Promise.resolve(object);
-  },
-  remove: ({ name }: { readonly name: string }) => {
-    remove(name);
-    writes.push(`delete ${name}`);
-    return Promise.resolve();
   },
 };
 
@@ -94,19 +78,20 @@ afterAll(async () => {
   await pair.close();
 });
 
-test("while a pod of the Lease store remains, the pair store gets no record and is not published", async () => {
+test("while a pod of the previous store remains, the pair store is not published", async () => {
   // The first pass connects to the store, and the second could use it.
   await waitUntil(() => passesCount > 2);
   expect(writes.filter((write) => write !== "ConfigMap")).toEqual([]);
-  expect(await (await pair.connect("b")).read("web")).toEqual({ tag: "read", record: undefined });
-  expect(controller.redundancy).toMatchObject({ status: "Unknown", message: expect.stringContaining("lease-pod") });
+  expect(controller.redundancy).toMatchObject({
+    status: "Unknown",
+    message: expect.stringContaining("etcd-quorum-pod"),
+  });
 }, 60_000);
 
-test("then the record moves, and the agents learn the addresses after the Lease is gone", async () => {
-  remove("lease-pod");
+test("the agents learn the addresses once that pod is gone", async () => {
+  remove("etcd-quorum-pod");
   await waitUntil(() => controller.redundancy.status === "True");
-  expect(writes.filter((write) => write !== "ConfigMap")).toEqual(["delete guest-web", "EndpointSlice"]);
-  expect(await (await pair.connect("b")).read("web")).toEqual({ tag: "read", record });
+  expect(writes.filter((write) => write !== "ConfigMap")).toEqual(["EndpointSlice"]);
   expect(list("EndpointSlice")).toMatchObject([
     { endpoints: [{ addresses: ["127.0.0.1"] }, { addresses: ["127.0.0.2"] }] },
   ]);

@@ -1,4 +1,4 @@
-/** The quorum's processes with their records in Leases of a real API server, and their discovery by agents. */
+/** The quorum's processes with their records in etcd, and their discovery by agents through a real API server. */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
@@ -12,10 +12,11 @@ import { ensureCaDirectory, filesOf, issueCertificate } from "../../src/platform
 import { QuorumConnection } from "../../src/replication/quorum/client/quorum-connection.ts";
 import { TlsCredentials } from "../../src/platform/net/tls.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { type EtcdCluster, killMember, startEtcd } from "../fixtures/quorum/etcd-members.ts";
 import { aRequest } from "../fixtures/quorum/records.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
-import { create, createAccount, mountToken, writeTokenKubeconfig } from "../lab/kubernetes/service-accounts.ts";
+import { create } from "../lab/kubernetes/service-accounts.ts";
 import type { Endpoint } from "../../src/lib/endpoint.ts";
 
 const namespace = "twinrun";
@@ -25,7 +26,7 @@ const script = new URL("../../src/main/quorum.ts", import.meta.url).pathname;
 
 let plane: ControlPlane;
 let directory = "";
-let kubeconfigPath = "";
+let etcd: EtcdCluster;
 const replicas: Replica[] = [];
 
 type Replica = { readonly child: ChildProcess; readonly port: number; readonly healthDirectory: string };
@@ -36,11 +37,10 @@ function startReplica(name: string): Promise<Replica> {
   const { certPath, keyPath, caPath } = filesOf(directory, { service: "quorum", name: "twinrun" });
   const healthDirectory = join(directory, `health-${name}`);
   const args = [
-    ...[script, "--listen", "127.0.0.1:0", "--store", "lease", "--namespace", namespace],
+    ...[script, "--listen", "127.0.0.1:0", "--store", `etcd:${etcd.urls.join()}`],
     ...["--cert", certPath, "--key", keyPath, "--ca", caPath, "--health-directory", healthDirectory],
   ];
-  const env = { ...process.env, KUBECONFIG: kubeconfigPath };
-  const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "inherit"] });
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
   return new Promise((resolve, reject) => {
     let output = "";
     child.stdout.on("data", (chunk: Buffer) => {
@@ -89,13 +89,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
     directory = mkdtempSync(join(tmpdir(), "quorum-service-"));
     plane = await startControlPlane();
     await create(plane, "/api/v1/namespaces", { metadata: { name: namespace } });
-    await createAccount(plane, {
-      namespace,
-      name: "twinrun-quorum",
-      rules: [{ apiGroups: ["coordination.k8s.io"], resources: ["leases"], verbs: ["get", "create", "patch"] }],
-    });
-    const mounted = await mountToken(plane, { namespace, account: "twinrun-quorum" }, join(directory, "mounted"));
-    kubeconfigPath = writeTokenKubeconfig(plane, mounted);
+    etcd = await startEtcd(1);
     await ensureCaDirectory(directory);
     await issueCertificate(directory, { identity: { service: "quorum", name: "twinrun" } });
     await Promise.all(["a", "b"].map((name) => issueCertificate(directory, { identity: { service: "node", name } })));
@@ -104,6 +98,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
   afterAll(async () => {
     replicas.forEach(({ child }) => child.kill("SIGKILL"));
     await (plane as ControlPlane | undefined)?.stop();
+    await (etcd as EtcdCluster | undefined)?.close();
     rmSync(directory, { recursive: true, force: true });
   }, startMsMax);
 
@@ -184,10 +179,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
     await next.stop();
   });
 
-  test("while the API server is down nothing is granted and the replica is not ready", async () => {
+  test("while etcd is down nothing is granted and the replica is not ready", async () => {
     const replica = await startReplica("third");
     await waitUntil("it is ready", () => isReady(replica));
-    await plane.stop();
+    await Promise.all(etcd.members.map(killMember));
     await waitUntil("it is not ready", () => !isReady(replica));
     const request = aRequest({ guest: "late", requestId: "late" });
     expect(await requestAs("a", [replica.port], (quorum) => quorum.submit(request))).toMatchObject({

@@ -15,11 +15,11 @@ test.each([
   { args: ["--listen", "a:1,b:2", ...file, ...tls], message: "BadFlag/PortsDiffer" },
   {
     args: [...listen, ...tls, "--store", "redis:x"],
-    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
+    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]"],
   },
   {
     args: [...listen, ...tls, "--store", "file:"],
-    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
+    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]"],
   },
   { args: [...listen, ...tls, "--store", "etcd:10.0.0.1:2379"], message: "BadFlag" },
   { args: [...listen, ...tls, "--store", "etcd:https://e:1", "--etcd-cert", "x"], message: "BadFlag" },
@@ -28,16 +28,7 @@ test.each([
     message: ["BadFlag", "--etcd-password-file"],
   },
   { args: [...listen, ...tls, ...file, "--etcd-ca", "x"], message: ["BadFlag", "--etcd-ca", "--store file"] },
-  { args: [...listen, ...tls, ...file, "--namespace", "x"], message: ["BadFlag", "--namespace", "--store file"] },
-  {
-    args: [...listen, ...tls, "--store", "lease:x"],
-    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
-  },
-  { args: [...listen, ...tls, "--store", "lease", "--namespace", "X"], message: ["BadFlag", "--namespace X"] },
-  {
-    args: [...listen, ...tls, "--store", "lease", "--etcd-ca", "x"],
-    message: ["BadFlag", "--etcd-ca", "--store lease"],
-  },
+  { args: [...listen, ...tls, "--store", "etcd"], message: ["BadFlag", "--store etcd", "etcd:URL[,URL...]"] },
   { args: [...listen, ...file], message: ["BadFlag", "--cert"] },
   { args: [...listen, ...file, ...tls, "--log-level", "loud"], message: ["BadFlag", "--log-level loud"] },
   { args: [...listen, ...file, ...tls, "extra"], message: ["BadFlag", "Unexpected argument 'extra'"] },
@@ -76,9 +67,7 @@ test("valid flags are parsed", () => {
       prefix: undefined,
     },
   });
-  const lease = ["--store", "lease", "--namespace", "twinrun"];
-  expect(parseQuorumFlags([...listen, ...lease, ...tls, "--health-directory", "/run/h"])).toMatchObject({
-    store: { tag: "lease", namespace: "twinrun" },
+  expect(parseQuorumFlags([...listen, ...file, ...tls, "--health-directory", "/run/h"])).toMatchObject({
     healthDirectory: "/run/h",
   });
 });

@@ -65,7 +65,7 @@ export class QuorumServer {
     const listener = await SecureListener.open({
       ...options,
       expected: { service: "node" },
-      // The operator may read, import and remove records. Any other change is refused, because it is not a node.
+      // The operator may read and remove records. Any other change is refused, because it is not a node.
       extraServices: pair === undefined ? ["operator"] : ["operator", "quorum"],
       protocols: pair === undefined ? undefined : [PAIR_PROTOCOL],
       onSocket: (socket, peer) => {

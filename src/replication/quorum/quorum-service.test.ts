@@ -1,17 +1,17 @@
 import { afterEach, expect, jest, test } from "@jest/globals";
-import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
+import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
 import { aRecord, aRequest, listChangesBy } from "../../../test/fixtures/quorum/records.ts";
 import type { QuorumRequest } from "../core/quorum-record.ts";
 import { parseCallMessage, QUORUM_WIRE_VERSION, type QuorumResponse } from "./client/quorum-wire.ts";
-import { LeaseStore } from "./lease-store.ts";
+import { FileStore } from "./file-store.ts";
 import { QuorumService } from "./quorum-service.ts";
 
 afterEach(() => {
   jest.restoreAllMocks();
 });
 
-function openService(recordsMax?: number): (fields: Partial<QuorumRequest>) => Promise<QuorumResponse> {
-  const service = new QuorumService(new LeaseStore({ leases: new FakeLeases() }), recordsMax);
+async function openService(recordsMax?: number): Promise<(fields: Partial<QuorumRequest>) => Promise<QuorumResponse>> {
+  const service = new QuorumService(await FileStore.load(new FakeDisk()), recordsMax);
   let id = 0;
   return (fields) => {
     id += 1;
@@ -22,14 +22,14 @@ function openService(recordsMax?: number): (fields: Partial<QuorumRequest>) => P
 }
 
 test("a reservation survives the wire and the store", async () => {
-  const send = openService();
+  const send = await openService();
   await send({ change: { tag: "moveAway", to: "preferred", reserveWith: "b" } });
   expect(await send({ by: "c" })).toMatchObject({ tag: "refused" });
   expect(await send({ by: "b", change: { tag: "create", peer: "a" } })).toMatchObject({ tag: "granted" });
 });
 
 test("at the limit no change adds a record, and existing VMs still fail over", async () => {
-  const send = openService(3);
+  const send = await openService(3);
   await send({});
   const responses = await Promise.all([1, 2, 3, 4, 5].map((index) => send({ by: "c", guest: `new-${index}` })));
   expect(responses.filter(({ tag }) => tag === "granted")).toHaveLength(2);
@@ -43,7 +43,7 @@ test("at the limit no change adds a record, and existing VMs still fail over", a
 
 test("a node that writes without pause is throttled, and no other node is", async () => {
   const clock = jest.spyOn(performance, "now").mockReturnValue(0);
-  const send = openService();
+  const send = await openService();
   const override = { who: "admin", why: "€".repeat(1_024), at: "now" };
   let response = await send({ change: { tag: "force", peer: "b", term: 0, override } });
   let expectedVersion = 0;

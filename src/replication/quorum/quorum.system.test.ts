@@ -6,7 +6,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
-import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord, aRequest } from "../../../test/fixtures/quorum/records.ts";
 import { ensureCaDirectory, filesOf, issueCertificate } from "../../platform/net/pki.ts";
 import { QuorumConnection, type QuorumConnectionOptions } from "./client/quorum-connection.ts";
@@ -18,7 +17,6 @@ import { QuorumRecords } from "../../operator/quorum-records.ts";
 import type { QuorumRequest } from "../core/quorum-record.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { FileStore } from "./file-store.ts";
-import { LeaseStore } from "./lease-store.ts";
 import { QuorumServer, type QuorumServerOptions } from "./quorum-server.ts";
 import { QuorumService } from "./quorum-service.ts";
 import { StoreFailure, type RecordStore } from "./record-store.ts";
@@ -126,11 +124,8 @@ describe("a list of servers", () => {
     return client;
   }
 
-  test.each<[string, () => RecordStore | Promise<RecordStore>]>([
-    ["another directory", newStore],
-    ["Leases", () => new LeaseStore({ leases: new FakeLeases() })],
-  ])("is reported if one has a directory and the other %s", async (_, openOther) => {
-    const client = await connect([await newStore(), await openOther()]);
+  test("is reported if their stores differ", async () => {
+    const client = await connect([await newStore(), await newStore()]);
     await until(() => client.problem !== undefined, "a problem is reported");
     expect(client.problem).toMatch(/different stores.*split brain/);
   });
@@ -250,18 +245,12 @@ describe("authorization", () => {
       endpoints: [],
       openCredentials: () => Promise.resolve(credentialsOf("o")),
     });
-    expect(records.isInLeases).toBe(false);
     await records.remove("guest");
     expect(await reading(a)).toBeUndefined();
     expect(requested).toEqual([
       "EndpointSlice",
       { namespace: "twinrun", labelSelector: "kubernetes.io/service-name=twinrun-quorum" },
     ]);
-  });
-
-  test("removal is refused with an explanation if records are API objects", async () => {
-    const { port } = await serve(new LeaseStore({ leases: new FakeLeases() }));
-    await expect(openClient("o", [port]).remove("guest")).rejects.toThrow(failureWith("BadRequest", "API"));
   });
 
   test("quorum and node certificates are not interchangeable", async () => {
@@ -358,6 +347,7 @@ describe("bad input", () => {
 
 /** A store whose responses can be delayed or made to fail. */
 class FaultyStore implements RecordStore {
+  readonly identity: string;
   readonly #inner: RecordStore;
   beforeRead: () => Promise<void> = () => Promise.resolve();
   beforeSet: () => Promise<void> = () => Promise.resolve();
@@ -365,6 +355,7 @@ class FaultyStore implements RecordStore {
   sets = 0;
 
   constructor(inner: RecordStore) {
+    this.identity = inner.identity;
     this.#inner = inner;
   }
   async read(guest: string): ReturnType<RecordStore["read"]> {
@@ -380,6 +371,9 @@ class FaultyStore implements RecordStore {
   }
   count(): Promise<number> {
     return this.#inner.count();
+  }
+  remove(guest: string): Promise<void> {
+    return this.#inner.remove(guest);
   }
   close(): Promise<void> {
     return this.#inner.close();
@@ -477,12 +471,7 @@ describe("client outcomes under faults", () => {
     let isDown = false;
     const read: RecordStore["read"] = (guest) =>
       isDown ? Promise.reject(new StoreFailure({ code: "StoreUnavailable", why: "" }, "no leader")) : store.read(guest);
-    const { port } = await serve({
-      read,
-      compareAndSet: store.compareAndSet.bind(store),
-      count: () => store.count(),
-      close: () => store.close(),
-    });
+    const { port } = await serve(Object.assign(new FaultyStore(store), { read }));
     const a = openClient("a", [port], { timing });
     await until(() => a.reachable, "reachable");
     isDown = true;
@@ -502,12 +491,7 @@ describe("client outcomes under faults", () => {
       hungCount += guest === "guest" ? 1 : 0;
       return new Promise(() => undefined);
     };
-    const hung = await serve({
-      read,
-      compareAndSet: store.compareAndSet.bind(store),
-      count: () => store.count(),
-      close: () => store.close(),
-    });
+    const hung = await serve(Object.assign(new FaultyStore(store), { read }));
     const good = await serve(store);
     const slowly = { hedgeMs: 300, responseTimeoutMs: 60_000, healthIntervalMs: 60_000 };
     const a = openClient("a", [hung.port, good.port], { timing: slowly });
@@ -563,9 +547,11 @@ describe("endpoints that change while connections are up", () => {
   test("a request in flight to a removed replica is retried on a remaining one", async () => {
     const store = await newStore();
     const silent: RecordStore = {
+      identity: store.identity,
       read: () => new Promise(() => undefined),
       compareAndSet: () => new Promise(() => undefined),
       count: () => new Promise(() => undefined),
+      remove: never,
       close: () => Promise.resolve(),
     };
     const slow = await serve(silent);

@@ -1,7 +1,4 @@
-/**
- * Record store contract tests on a directory, the fake disk, etcd with one and three members, and fake Leases (for a
- * real API server, see test/kubernetes/lease-store.test.ts).
- */
+/** Record store contract tests on a directory, the fake disk, and etcd with one and three members. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -9,7 +6,6 @@ import { join } from "node:path";
 import { failureWith, varying } from "../../../test/fixtures/messages.ts";
 import { findLeader, killMember, startEtcd, type EtcdCluster } from "../../../test/fixtures/quorum/etcd-members.ts";
 import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
-import { FakeLeases } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { describeRecordStore } from "../../../test/fixtures/quorum/record-store-contract.ts";
 import { aRecord } from "../../../test/fixtures/quorum/records.ts";
 import { openLossyProxy } from "../../../test/fixtures/quorum/lossy-proxy.ts";
@@ -17,7 +13,6 @@ import { present } from "../../lib/assert.ts";
 import { QUORUM_WIRE_VERSION } from "./client/quorum-wire.ts";
 import { EtcdStore } from "./etcd-store.ts";
 import { FileStore } from "./file-store.ts";
-import { LeaseStore } from "./lease-store.ts";
 import { QuorumService } from "./quorum-service.ts";
 import { StoreFailure, type RecordStore } from "./record-store.ts";
 
@@ -39,11 +34,10 @@ const STORES: readonly { readonly name: string; readonly open: () => Promise<Rec
   { name: "the fake disk", open: () => FileStore.load(new FakeDisk()) },
   { name: "etcd, one member", open: () => Promise.resolve(new EtcdStore({ urls: one.urls })) },
   { name: "etcd, three members", open: () => Promise.resolve(new EtcdStore({ urls: three.urls })) },
-  { name: "fake Leases", open: () => Promise.resolve(new LeaseStore({ leases: new FakeLeases() })) },
 ];
 
 STORES.forEach(({ name, open }) => {
-  describeRecordStore(name, open, !name.includes("Leases"));
+  describeRecordStore(name, open);
 });
 
 const codeOf = (promise: Promise<unknown>): Promise<string> =>

@@ -3,7 +3,7 @@
 {{- /*
 The pair store: one copy of the records on each of two servers. It uses the host's network and disk, and has no token: the kubelet
 retains the mounted certificate and addresses, so the container also restarts while the API server is down.
-There is no Service. The operator publishes an EndpointSlice once the store has all records (src/operator/pair-store-controller.ts).
+There is no Service. The operator publishes an EndpointSlice once no other store runs (src/operator/pair-store-controller.ts).
 */}}
 {{- $quorum := .Values.quorum }}
 {{- $witness := $quorum.witness }}
@@ -25,7 +25,7 @@ metadata:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 spec:
-  # With the label quorum, the anti-affinity of the Lease store's pods would delay these pods by up to five minutes.
+  # With the label quorum, the anti-affinity of a previous store's pods would delay these pods by up to five minutes.
   selector:
     matchLabels:
       {{- include "twinrun.selector" "pair-store" | nindent 6 }}

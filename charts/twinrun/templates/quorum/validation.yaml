@@ -50,10 +50,10 @@
   {{- end }}
 {{- else if and $isPair (not $installed) }}
   {{- with and $hasRecords (lookup "apps/v1" "Deployment" .Namespace "twinrun-operator") }}
-    {{- /* The operator has a quorum flag unless the records are Leases, or the pair store's DaemonSet was deleted. */}}
+    {{- /* With --pair-store-port, only the DaemonSet was deleted. Without any quorum flag, the upgrade guard names the step. */}}
     {{- $args := (first .spec.template.spec.containers).args | join " " }}
     {{- if and (contains " --quorum" $args) (not (contains " --pair-store-port" $args)) }}
-      {{- fail (print "quorum.store=pair can import records only from Leases: keep the present store, " $remedy) }}
+      {{- fail (print "quorum.store=pair cannot import the records of another store: keep the present store, " $remedy) }}
     {{- end }}
   {{- end }}
   {{- with (lookup "v1" "Node" "" "").items }}

@@ -335,7 +335,7 @@ describe("the inactive quorum", () => {
     expect(await fixture.open("d").selector.move(GUEST, "preferred")).toBeUndefined();
   });
 
-  test("does not block an override after an older engine began such a move", async () => {
+  test("does not block an override if the stored record is frozen for such a move", async () => {
     const fixture = await replaceBoth(false);
     fixture.stores.alternate.apply(fixture.request("c", 8, { tag: "moveAway", to: "preferred" }));
     expect(fixture.stores.alternate.record?.movedTo).toBe("preferred");

@@ -168,7 +168,7 @@ export class QuorumSelector {
       expectedVersion,
       change: { tag: "moveAway", to: otherQuorum(quorum), reserveWith },
     });
-    // An older quorum refuses reservations, and accepts the move without one.
+    // A refusal means that the record there has just changed. The next read evaluates it again.
     return outcome.tag === "unreachable" ? outcome.failure.message : undefined;
   }
 

@@ -25,7 +25,7 @@ const RESPONSES: readonly QuorumResponse[] = [
   { tag: "refused", reason: "PeerStale", record: aRecord() },
   { tag: "refused", reason: "NoRecord", record: undefined },
   { tag: "record", record: undefined },
-  { tag: "health", storeAnswers: true },
+  { tag: "health", storeAnswers: true, store: "etcd /twinrun/" },
   { tag: "removed" },
   { tag: "unknown", why: "no leader" },
   { tag: "notDone", code: "ForeignNode", why: "b for a" },

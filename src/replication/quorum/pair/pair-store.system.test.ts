@@ -69,6 +69,7 @@ afterAll(async () => {
 function borrow(store: PairStore): RecordStore {
   const guests = new Set<string>();
   return {
+    identity: store.identity,
     read: (guest) => store.read(guest),
     count: () => store.count(),
     remove: (guest) => store.remove(guest),
@@ -93,18 +94,6 @@ describe("clients", () => {
     expect(stores.a.identity).toBe(stores.b.identity);
     expect([both.reachable, both.problem]).toEqual([true, undefined]);
     expect(onlyB.pair).toMatchObject({ node: "b", peerNode: "a", standing: "Paired", witness: { isReachable: true } });
-  });
-
-  test("only the operator imports, and an import never replaces a newer record", async () => {
-    const [operator, node] = [await pair.connect("operator"), await pair.connect("a")];
-    const imported = (term: number, version: number): ReturnType<typeof aRecord> =>
-      aRecord({ guest: "old", term, version });
-    await expect(node.import(imported(2, 5))).rejects.toThrow(failureWith("ForeignNode"));
-    for (const record of [imported(2, 5), imported(2, 5), imported(2, 4), imported(1, 9)]) {
-      expect(await operator.import(record)).toEqual(imported(2, 5));
-    }
-    await operator.import(imported(2, 6));
-    expect(await node.read("old")).toMatchObject({ record: imported(2, 6) });
   });
 });
 
