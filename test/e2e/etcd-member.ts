@@ -1,4 +1,4 @@
-/** Replacement of a member of the chart's etcd. */
+/** Administration of the chart's etcd: its members, and the quorum's records in it. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,45 +8,68 @@ import { type Platform, systemNamespace } from "./platform.ts";
 
 type Member = { readonly ID: string; readonly name?: string };
 
-/** Replaces a member that lost its volume, as in docs/troubleshooting/symptoms.md, with the API calls that etcdctl makes. */
-export async function replaceEtcdMember(platform: Platform, index: number): Promise<void> {
-  const name = `twinrun-etcd-${index}`;
-  const inSystem = (...command: readonly string[]): Promise<string> =>
-    kubectl(platform, "--namespace", systemNamespace, ...command);
-  await inSystem("scale", "statefulset", name, "--replicas=0");
-  await inSystem("wait", "--for=delete", `pod/${name}-0`, "--timeout=90s");
-  await inSystem("delete", "pvc", `data-${name}-0`);
+const encodeKey = (key: string): string => Buffer.from(key).toString("base64");
+/** The chart's default prefix. "0" follows "/". */
+const allRecords = { key: encodeKey("/twinrun/"), range_end: encodeKey("/twinrun0") };
+
+const inSystem = (platform: Platform, ...command: readonly string[]): Promise<string> =>
+  kubectl(platform, "--namespace", systemNamespace, ...command);
+
+const readAddress = (platform: Platform, index: number): Promise<string> =>
+  inSystem(platform, "get", "service", `twinrun-etcd-${index}`, "--output=jsonpath={.spec.clusterIP}");
+
+/** Makes one of etcdctl's API calls to a member, from node-a. Both have to be up. */
+async function callEtcd<Response>(platform: Platform, index: number, call: string, body: object): Promise<Response> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-etcd-"));
-  const callEtcd = async (call: string, body: object): Promise<{ readonly members: readonly Member[] }> => {
-    const other = await inSystem(
-      "get",
-      "service",
-      `twinrun-etcd-${(index + 1) % 3}`,
-      "--output=jsonpath={.spec.clusterIP}",
-    );
-    const files = ["--cacert", "ca.crt", "--cert", "tls.crt", "--key", "tls.key"].map((each) =>
-      each.startsWith("--") ? each : join(directory, each),
-    );
-    const url = `https://${other}:2379/v3/cluster/member/${call}`;
-    const output = await platform.lab.nodeExec("node-a", ["curl", "-sS", ...files, "-d", JSON.stringify(body), url]);
-    return JSON.parse(output) as { readonly members: readonly Member[] };
-  };
   try {
-    const { data } = JSON.parse(await inSystem("get", "secret", "twinrun-etcd-tls", "--output=json")) as {
+    const { data } = JSON.parse(await inSystem(platform, "get", "secret", "twinrun-etcd-tls", "--output=json")) as {
       readonly data: Readonly<Record<string, string>>;
     };
     for (const [file, content] of Object.entries(data)) {
       writeFileSync(join(directory, file), Buffer.from(content, "base64"), { mode: 0o600 });
     }
-    const lost = (await callEtcd("list", {})).members.find((member) => member.name === name);
-    await callEtcd("remove", { ID: present(lost, "the lost member is a member").ID });
-    const own = await inSystem("get", "service", name, "--output=jsonpath={.spec.clusterIP}");
-    await callEtcd("add", { peerURLs: [`https://${own}:2380`] });
+    const files = ["--cacert", "ca.crt", "--cert", "tls.crt", "--key", "tls.key"].map((each) =>
+      each.startsWith("--") ? each : join(directory, each),
+    );
+    const url = `https://${await readAddress(platform, index)}:2379/v3/${call}`;
+    const curl = ["curl", "-sS", "--fail-with-body", ...files, "-d", JSON.stringify(body), url];
+    return JSON.parse(await platform.lab.nodeExec("node-a", curl)) as Response;
   } finally {
     rmSync(directory, { recursive: true });
   }
-  await inSystem("set", "env", `statefulset/${name}`, "ETCD_INITIAL_CLUSTER_STATE=existing");
-  await inSystem("scale", "statefulset", name, "--replicas=1");
+}
+
+/** Returns the keys. */
+export async function listQuorumRecords(platform: Platform): Promise<readonly string[]> {
+  type Range = { readonly kvs?: readonly { readonly key: string }[] };
+  const { kvs = [] } = await callEtcd<Range>(platform, 0, "kv/range", allRecords);
+  return kvs.map(({ key }) => Buffer.from(key, "base64").toString());
+}
+
+export async function deleteQuorumRecords(platform: Platform): Promise<void> {
+  await callEtcd(platform, 0, "kv/deleterange", allRecords);
+}
+
+/** Returns the index of the member whose pod is on the node. */
+export async function findEtcdMember(platform: Platform, node: string): Promise<number> {
+  const scope = ["--selector=twinrun.dev/etcd-member", `--field-selector=spec.nodeName=${node}`];
+  const pods = await inSystem(platform, "get", "pods", ...scope, "--output=name");
+  return Number(present(/twinrun-etcd-(\d)-0/.exec(pods)?.[1], `an etcd member on ${node}`));
+}
+
+/** Replaces a member that lost its volume, as in docs/troubleshooting/symptoms.md. */
+export async function replaceEtcdMember(platform: Platform, index: number): Promise<void> {
+  const name = `twinrun-etcd-${index}`;
+  const callOther = (call: string, body: object): Promise<{ readonly members: readonly Member[] }> =>
+    callEtcd(platform, (index + 1) % 3, `cluster/member/${call}`, body);
+  await inSystem(platform, "scale", "statefulset", name, "--replicas=0");
+  await inSystem(platform, "wait", "--for=delete", `pod/${name}-0`, "--timeout=90s");
+  await inSystem(platform, "delete", "pvc", `data-${name}-0`);
+  const lost = (await callOther("list", {})).members.find((member) => member.name === name);
+  await callOther("remove", { ID: present(lost, "the lost member is a member").ID });
+  await callOther("add", { peerURLs: [`https://${await readAddress(platform, index)}:2380`] });
+  await inSystem(platform, "set", "env", `statefulset/${name}`, "ETCD_INITIAL_CLUSTER_STATE=existing");
+  await inSystem(platform, "scale", "statefulset", name, "--replicas=1");
   // Its pods are replaced by the operator, and kubectl follows only rollouts that Kubernetes does itself.
-  await inSystem("wait", "--for=jsonpath={.status.readyReplicas}=1", `statefulset/${name}`, "--timeout=120s");
+  await inSystem(platform, "wait", "--for=jsonpath={.status.readyReplicas}=1", `statefulset/${name}`, "--timeout=120s");
 }

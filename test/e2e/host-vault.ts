@@ -68,7 +68,12 @@ export async function applyVaultPolicy(installation: Installation, endpoint: str
     metadata: { name },
     spec: { target: { endpoint, credentialsSecretRef: { name } }, recoveryPointObjectiveSeconds: 300 },
   } as KubeObject);
-  const ref = { kind: kindOf("twinrun.dev/v1alpha1", "DRPolicy"), name };
+  return waitForRestoreKey(installation, name);
+}
+
+/** Returns the key in a DRPolicy's status, which the vault needs in the site's `restoreKeys`. */
+export async function waitForRestoreKey(installation: Installation, policy: string): Promise<string> {
+  const ref = { kind: kindOf("twinrun.dev/v1alpha1", "DRPolicy"), name: policy };
   for (;;) {
     const key = readText(await installation.cluster.read(ref), "status", "restoreKey");
     if (key !== undefined) {

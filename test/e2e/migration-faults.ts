@@ -40,6 +40,9 @@ export const listAgents = ({ lab }: Platform, node: string): NodeProcess[] =>
 export const listQuorumReplicas = ({ lab }: Platform): NodeProcess[] =>
   lab.nodeNames.flatMap((node) => NodeProcess.list(lab, node, /src\/main\/quorum[.]ts$/));
 
+export const listEtcdMembers = ({ lab }: Platform): NodeProcess[] =>
+  lab.nodeNames.flatMap((node) => NodeProcess.list(lab, node, /^--name=twinrun-etcd-/));
+
 /** All replicas are frozen, so requests get no response, and may be carried out late. */
 export async function withoutQuorum(platform: Platform, check: () => Promise<void>): Promise<void> {
   const replicas = listQuorumReplicas(platform);

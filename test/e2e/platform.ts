@@ -70,7 +70,7 @@ export const podAttachment = "lan-pods";
 export const chart = join(import.meta.dirname, "../../charts/twinrun");
 const pollMs = 100;
 
-/** The default etcd of earlier charts does not start, so whoever has a quorum with them has chosen an older image. */
+/** The default etcd of 0.5.0 does not start, so whoever has a quorum with it has chosen an older image. */
 const OLDER_ETCD_TAG = "3.5.37-0";
 export const olderEtcdImage = readEtcdImage().replace(/[^:]+$/, OLDER_ETCD_TAG);
 const olderEtcdValues = { quorum: { etcd: { image: { tag: OLDER_ETCD_TAG } } } };
@@ -118,13 +118,14 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
     await lab.stop();
   });
   try {
+    // 0.5.0 leaves this to the administrator if it has retained earlier defaults.
     for (const node of releases.length === 0 ? [] : lab.nodeNames) {
       runCommand(["ip", "netns", "exec", lab.network.addressingOf(node).namespace, "sh", "-c", RELAX_CONNTRACK]);
     }
     kubevirt = await startKubevirt({
       plane: lab.plane,
       launchers,
-      // Earlier releases know KubeVirt's controller only by the chart's value.
+      // The benchmarks compare with releases that know KubeVirt's controller only by the chart's value.
       namespace: releases.length === 0 ? kubevirtNamespace : "kubevirt",
       address: lab.network.machineAddress,
       images: disks,
@@ -287,7 +288,7 @@ export class Platform extends Installation {
   /** Called when the platform starts, and again for an upgrade. */
   async install({ values = {}, installChart, log, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });
-    // Earlier releases name the tenant's network from another namespace.
+    // A replica in the shared namespace of 0.5.0 names the tenant's network from there.
     await this.setNamespaceIsolation(first === undefined);
     await this.apply(buildAttachment("lan"));
     await this.apply(buildAttachment(podAttachment, lanIpam));

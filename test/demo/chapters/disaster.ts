@@ -112,7 +112,7 @@ async function runScenario(lab: Lab, cluster: Cluster, shop: PlacedGuest): Promi
   narrator.announce("Fail back to the first site, copying only the changes");
   await addCommits(lab, shop);
   const before = await countCommits(lab, shop);
-  await runVaultCommand(vault, "return", shop.name, "--yes", "--force");
+  await runVaultCommand(vault, "failback", shop.name, "--yes", "--force");
   const after = await countCommits(lab, shop, "c");
   const { bytes, durationSeconds } = await readFailback(vault);
   const diskBytes = statSync(present(shop.specs.a.disks[0], "a disk").path).size;

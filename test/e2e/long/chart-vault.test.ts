@@ -8,7 +8,6 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parse } from "yaml";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
@@ -55,12 +54,12 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
   const runVaultCli = (...args: readonly string[]): Promise<string> => twinrun(platform, "vault", ...args);
 
   test(
-    "stores the points of a site that has the credentials which the command prints, also when its pod is replaced",
+    "stores the points of a site that has accepted an invitation, also when its pod is replaced",
     async () => {
-      const secret = parse(await twinrun(platform, "recovery", "credentials", "--site", "hamburg")) as KubeObject;
-      await platform.apply({ ...secret, metadata: { ...secret.metadata, namespace: systemNamespace } });
+      const invitation = (await twinrun(platform, "invite", "site", "hamburg")).trim();
+      await twinrun(platform, "join", "far-away", invitation);
       const host = await inSystem("get", "service/twinrun-vault", "--output=jsonpath={.spec.clusterIP}");
-      const target = { endpoint: `${host}:${VAULT_PORT}`, credentialsSecretRef: { name: secret.metadata.name } };
+      const target = { endpoint: `${host}:${VAULT_PORT}`, credentialsSecretRef: { name: "far-away" } };
       await platform.apply({
         apiVersion: "twinrun.dev/v1alpha1",
         kind: "DRPolicy",
@@ -100,7 +99,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       }
       const awayCount = await writeFrom(platform.lab, 1);
       const flags = ["--namespace", tenantNamespace, "--yes", `--timeout=${Math.round(waitTimeoutMs / 1_000)}s`];
-      expect(await twinrun(platform, "recovery", "return", "moved", ...flags)).toContain("hamburg");
+      expect(await twinrun(platform, "recovery", "failback", "moved", ...flags)).toContain("hamburg");
       expect((await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase).toBe("Returned");
       for (const disk of listDisks(await platform.waitForProtectedVm("web", isFresh, waitTimeoutMs))) {
         expect(findMissingInImage([disk], 0, homeCount)).toBeUndefined();

@@ -213,7 +213,7 @@ const clusterPlurals: Readonly<Record<string, readonly string[]>> = {
   "admissionregistration.k8s.io/v1": ["validatingadmissionpolicies", "validatingadmissionpolicybindings"],
 };
 
-/** Lists Twinrun's objects in the cluster, except its namespaces and their default objects. */
+/** Lists Twinrun's objects in the cluster, except its namespace and its default objects. */
 async function listLeftovers(platform: Platform): Promise<string[]> {
   const kindsOf = (plurals: typeof clusterPlurals, namespaced: boolean): ResourceKind[] =>
     Object.entries(plurals).flatMap(([apiVersion, names]) =>
@@ -225,8 +225,7 @@ async function listLeftovers(platform: Platform): Promise<string[]> {
     const own = items.filter(({ metadata: { namespace, name } }) =>
       namespace === undefined
         ? name.includes("twinrun")
-        : [systemNamespace, `${systemNamespace}-guests`].includes(namespace) &&
-          !["kube-root-ca.crt", "default"].includes(name),
+        : namespace === systemNamespace && !["kube-root-ca.crt", "default"].includes(name),
     );
     left.push(...own.map(({ metadata: { namespace = "", name } }) => `${kind.plural} ${namespace}/${name}`));
   }

@@ -92,7 +92,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   }
 
   async function expectFailback(connection: number, writtenCount: number): Promise<void> {
-    await site.run("return", "shop/web", "--yes", "--force");
+    await site.run("failback", "shop/web", "--yes", "--force");
     await expectHome(connection, writtenCount);
   }
 
@@ -210,7 +210,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     "a guest fails back from a cluster with its writes, after a first failback was cancelled",
     async () => {
       const failBack = (...flags: readonly string[]): Promise<string> =>
-        twinrun(platform, "recovery", "return", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
+        twinrun(platform, "recovery", "failback", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
       const timeout = `--timeout=${Math.round(waitTimeoutMs / 1_000)}s`;
       const readPhase = async (): Promise<string | undefined> =>
         (await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase;

@@ -200,7 +200,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     test(
       "one command installs Twinrun, can be repeated, and a new VM is then protected",
       async () => {
-        const apply = findCommand("kubectl apply --filename install-defaults-");
+        const apply = findCommand("kubectl apply --filename install.yaml");
         await runShell(apply);
         await runShell(findCommand("kubectl rollout status"));
         await expectPulled("twinrun");

@@ -13,6 +13,7 @@ import {
   faultsEndingAtSource,
   faultsEndingAtTarget,
   listAgents,
+  listEtcdMembers,
   listQuorumReplicas,
   type MigrationContext,
   withoutPower,
@@ -29,7 +30,6 @@ import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "
 type Context = MigrationContext & { readonly senders: SenderWatch; readonly original: Json };
 type ClientOptions = Parameters<typeof ClusterWitness.watch>[2];
 
-const quorumReplicasCount = 2;
 /** These connections write to sectors that no earlier test has filled with the same numbers. */
 const freshSectors = { firstConnection: 4 };
 
@@ -61,7 +61,8 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   async function provideMachine(): Promise<OrdinaryMachine> {
     await waitUntil("the agents and the quorum are running again", () => {
       const haveAgents = platform.lab.nodeNames.every((node) => listAgents(platform, node).length > 0);
-      return haveAgents && listQuorumReplicas(platform).length >= quorumReplicasCount;
+      const { length } = platform.lab.nodeNames;
+      return haveAgents && listQuorumReplicas(platform).length >= length && listEtcdMembers(platform).length >= length;
     });
     if (last?.isReusable === true) {
       last.isReusable = false;

@@ -1,10 +1,11 @@
 /** An adopted VirtualMachine leaves both of its servers and then its storage class, while one client stays connected. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { rmSync } from "node:fs";
 import { isTrue } from "../../../src/api/conditions.ts";
 import { type Json, mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { otherStorageClass } from "../../lab/kubernetes/storage.ts";
+import { destroyServer } from "../destroy-server.ts";
+import { findEtcdMember, replaceEtcdMember } from "../etcd-member.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
@@ -17,6 +18,7 @@ const inTenant = ["--namespace", tenantNamespace];
 describeOnCluster(import.meta.filename)("an adopted VM", () => {
   let platform: Platform;
   let witness: ClusterWitness;
+  let lostMember: number;
 
   // The cluster is not shared, because deleted nodes cannot be reset.
   beforeAll(async () => {
@@ -30,12 +32,8 @@ describeOnCluster(import.meta.filename)("an adopted VM", () => {
 
   afterAll(() => platform.stop(), faultMsMax);
 
-  /** Keeps only what an installer provides: the images and the kubelet's credentials. */
   async function removeServer(node: string): Promise<void> {
-    await platform.lab.powerOff(node);
-    for (const path of ["lab-volumes", "twinrun", "kubelet"]) {
-      rmSync(platform.lab.node(node).diskPath(`/var/lib/${path}`), { recursive: true, force: true });
-    }
+    await destroyServer(platform, node);
     await kubectl(platform, "delete", "node", node);
   }
 
@@ -76,6 +74,7 @@ describeOnCluster(import.meta.filename)("an adopted VM", () => {
   test(
     "is protected on a spare node after its first server has lost power for good",
     async () => {
+      lostMember = await findEtcdMember(platform, "node-a");
       await removeServer("node-a");
       await witness.waitForReplies();
       expect(await editSpec({ placement: { nodes: ["node-b", "node-c"] } })).toEqual(["node-b", "node-c"]);
@@ -87,6 +86,8 @@ describeOnCluster(import.meta.filename)("an adopted VM", () => {
     "leaves its second server, which runs it, for a new one",
     async () => {
       await platform.lab.powerOn("node-a");
+      // The quorum needs this member when the second server goes.
+      await replaceEtcdMember(platform, lostMember);
       await platform.waitForPods(log);
       expect(await editSpec({ placement: { nodes: ["node-c", "node-a"] } })).toEqual(["node-c", "node-a"]);
       await waitUntil(

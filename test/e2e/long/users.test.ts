@@ -10,6 +10,7 @@ import { kindOf, type KubeObject, type ObjectRef } from "../../../src/platform/k
 import { present } from "../../../src/lib/assert.ts";
 import { isSameJson, readText } from "../../../src/lib/json-merge.ts";
 import { healthOf } from "../../fixtures/cluster/argocd-health.ts";
+import { listQuorumRecords } from "../etcd-member.ts";
 import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
@@ -28,15 +29,17 @@ const kinds = {
   dataVolume: kindOf("cdi.kubevirt.io/v1beta1", "DataVolume"),
   claim: kindOf("v1", "PersistentVolumeClaim"),
   secret: kindOf("v1", "Secret"),
-  lease: kindOf("coordination.k8s.io/v1", "Lease"),
   pod: kindOf("v1", "Pod"),
 };
 
 describeOnCluster(import.meta.filename)("users", () => {
   let platform: Platform;
+  /** Those of other files on the shared cluster. */
+  let earlierRecords: readonly string[];
 
   beforeAll(async () => {
     platform = await sharePlatform({ log });
+    earlierRecords = await listQuorumRecords(platform);
   }, setUpMsMax);
 
   afterAll(async () => {
@@ -96,9 +99,8 @@ describeOnCluster(import.meta.filename)("users", () => {
       const all = await platform.cluster.list<KubeObject>(kind, {});
       traces.push(...all.items.filter(hasTrace).map(({ metadata }) => `${kind.kind} ${metadata.name}`));
     }
-    const leases = await platform.cluster.list(kinds.lease, { namespace: systemNamespace });
-    const records = leases.items.filter(({ metadata }) => /-[0-9a-f]{8}$/.test(metadata.name));
-    return [...traces, ...records.map(({ metadata }) => `Lease ${metadata.name}`)];
+    const records = (await listQuorumRecords(platform)).filter((key) => !earlierRecords.includes(key));
+    return [...traces, ...records.map((key) => `quorum record ${key}`)];
   }
 
   describe("adoption", () => {

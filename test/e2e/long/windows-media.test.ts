@@ -16,6 +16,7 @@ import { VAULT_PORT } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
 import { queryGuest } from "../../lab/guest-commands.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";
+import { waitForRestoreKey } from "../host-vault.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { savePodLogs } from "../pod-logs.ts";
@@ -61,21 +62,6 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
 
   async function installChart(started: Platform): Promise<void> {
     const { namespace, address: host } = started.lab.network.addExternalHost("third-1");
-    const config = {
-      listen: { host, port: VAULT_PORT },
-      directory: join(directory, "points"),
-      runDirectory: join(directory, "run"),
-      encryptionKeyPath: write("key", randomBytes(48).toString("base64")),
-      tls: await issueShared("far", "vault"),
-      sites: { here: { restore: true } },
-      operators: ["admin"],
-      tests: { everyDays: 0 },
-      logLevel: "warn",
-    };
-    mkdirSync(config.runDirectory);
-    const program = join(import.meta.dirname, "../../../src/main/vault.ts");
-    const command = [process.execPath, program, "--config", write("vault.json", JSON.stringify(config))];
-    vault = new LabClient(namespace).spawn("c", command, { stdio: ["ignore", "inherit", "inherit"] });
     const endpoint = `${host}:${VAULT_PORT}`;
     await started.installChart({ vault: { endpoint, tlsSecret: "reader" } }, log);
     await started.apply(encodeTlsSecret("reader", await issueShared("admin", "operator")));
@@ -87,6 +73,21 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
       metadata: { name: "far-away" },
       spec: { target: { endpoint, credentialsSecretRef: { name: "far-away" } }, recoveryPointObjectiveSeconds: 30 },
     } as KubeObject);
+    const config = {
+      listen: { host, port: VAULT_PORT },
+      directory: join(directory, "points"),
+      runDirectory: join(directory, "run"),
+      encryptionKeyPath: write("key", randomBytes(48).toString("base64")),
+      tls: await issueShared("far", "vault"),
+      sites: { here: { restoreKeys: [await waitForRestoreKey(started, "far-away")] } },
+      operators: ["admin"],
+      tests: { everyDays: 0 },
+      logLevel: "warn",
+    };
+    mkdirSync(config.runDirectory);
+    const program = join(import.meta.dirname, "../../../src/main/vault.ts");
+    const command = [process.execPath, program, "--config", write("vault.json", JSON.stringify(config))];
+    vault = new LabClient(namespace).spawn("c", command, { stdio: ["ignore", "inherit", "inherit"] });
   }
 
   beforeAll(async () => {
