@@ -8329,9 +8329,6 @@ spec:
             - --key=/etc/twinrun/tls/tls.key
             - --health-directory=/run/twinrun
             - --log-level=info
-          env:
-            - name: POD_NAMESPACE
-              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
           ports:
             - { name: quorum, containerPort: 7000 }
           readinessProbe:

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
+import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeDisk } from "../../../test/fixtures/quorum/fake-disk.ts";
 import { aRecord, aRequest } from "../../../test/fixtures/quorum/records.ts";
 import { ensureCaDirectory, filesOf, issueCertificate } from "../../platform/net/pki.ts";
