@@ -36,7 +36,7 @@ test(
       // Far from the first number, so that the primary's activity log does not list this place.
       await writeNumber(lab, guest, "q", 9002);
 
-      await vault.runCommand("return", guest.name, "--yes");
+      await vault.runCommand("failback", guest.name, "--yes");
       await writeNumber(lab, guest, "c", 1003);
       await cluster.waitUntilProtected(waitTimeoutMs / 2);
       await waitForNewPoints(cluster, guest.name, 1, waitTimeoutMs / 2);

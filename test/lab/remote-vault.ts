@@ -6,6 +6,7 @@ import { issueCertificate } from "../../src/platform/net/pki.ts";
 import type { TlsFiles } from "../../src/lib/endpoint.ts";
 import type { PointKind, PointSummary, StoredGuest } from "../../src/replication/core/journal/recovery-spec.ts";
 import type { ReadPointsOptions } from "../fixtures/recovery/point-reader.ts";
+import { restoreKeys } from "../fixtures/recovery/restore-grant.ts";
 import { accelerator } from "./accelerator.ts";
 import type { Cluster } from "./cluster.ts";
 import { guestPorts, listGuestArguments } from "./guests.ts";
@@ -49,7 +50,7 @@ export async function startRemoteVault(
     directory: join(disk, "points"),
     runDirectory: join(lab.runDirectory("q"), "vault"),
     tls,
-    sites: { [siteName]: { guests, memory: true, restore: true } },
+    sites: { [siteName]: { guests, memory: true, restoreKeys } },
     operators: ["admin"],
     retention: { recent: "2h", recentMax: 60, hourly: "1h", daily: "1d" },
     tests: { everyDays: 0 },

@@ -41,6 +41,7 @@ describe("an error names the field and the expected value", () => {
     [{ timeZone: "Europe/Hamburg" }, ["timeZone", "IANA"]],
     [{ timeZone: "+01:00" }, ["timeZone", "IANA"]],
     [{ lokedFor: "10d" }, "lokedFor"],
+    [{ sites: { hamburg: { restore: true } } }, ["sites.hamburg", "restore"]],
     [{ sites: { Hamburg: {} } }, "sites"],
     [{ sites: { hamburg: { guests: { web: { proof: {} } } } } }, ["guests.web.proof", "port", "text"]],
     [{ sites: { hamburg: { guests: { web: { append: "quiet" } } } } }, "guests.web.kernel"],
@@ -68,9 +69,7 @@ test("a lock that extends the retention is accepted with a warning", () => {
   expect(explain("3650d")).toEqual(textWith("monthly", "512"));
 });
 
-test("without lockExtendsRetention, a lock ends with the daily retention", () => {
-  const changes = { lockedFor: "10d", retention: { daily: "2d" }, lockExtendsRetention: false };
-  const config = parseVaultConfig({ ...sample, ...changes }, "vault.yaml");
-  expect(planRetention(config)).toMatchObject({ dailyMs: 2 * 86_400_000, lockedForMs: 2 * 86_400_000 });
-  expect(explainLockExtension(config)).toEqual(textWith("lockedFor", "lockExtendsRetention"));
+test("a lock that outlasts the daily retention retains the daily points", () => {
+  const config = parseVaultConfig({ ...sample, lockedFor: "10d", retention: { daily: "2d" } }, "vault.yaml");
+  expect(planRetention(config)).toMatchObject({ dailyMs: 10 * 86_400_000, lockedForMs: 10 * 86_400_000 });
 });

@@ -52,7 +52,7 @@ export async function sendFinalPoint(options: FinalPointOptions): Promise<void> 
     atMs,
     epoch: 0,
     kind: "Crash",
-    ...vault.finalMark,
+    isFinal: true,
     ...stream.takeTotals(),
   });
   status.onVaultUpdate(committed, readNow());

@@ -9,7 +9,6 @@ import type { PointSummary } from "../../replication/core/journal/recovery-spec.
 import type { SourceMemory, SourceSegment } from "../../replication/core/journal/source-port.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import { CourierFailure } from "./courier-failure.ts";
 import { shipMemory } from "./memory-shipping.ts";
 import { PointStream } from "./point-stream.ts";
 import type { SourceLink } from "./source-link.ts";
@@ -107,26 +106,13 @@ export class MemoryProducer {
     }
   }
 
-  /** Connects with the memory protocol. A vault of an earlier release does not know it and ends the handshake. */
-  async #connect(): Promise<ConnectedVault> {
-    try {
-      return await this.#options.connect([VAULT_MEMORY_PROTOCOL]);
-    } catch (error) {
-      if (/no[ _]application[ _]protocol/i.test(String(error))) {
-        const message = "the vault runs an earlier release, which does not store VM memory: upgrade it";
-        throw new CourierFailure({ code: "Refused" }, message, { cause: error });
-      }
-      throw error;
-    }
-  }
-
   #isDue(everyMs: number): boolean {
     return elapsedSince(this.#newestAtMs ?? -Infinity, Date.now()) >= everyMs;
   }
 
   async #sendSnapshot(everyMs: number): Promise<void> {
     const { source, log } = this.#options;
-    const { vault, points, newestPoint } = await this.#connect();
+    const { vault, points, newestPoint } = await this.#options.connect([VAULT_MEMORY_PROTOCOL]);
     // One stream serves all tries: the vault counts everything since the last point, also inconsistent images.
     const stream = new PointStream({
       send: async (parts) => {

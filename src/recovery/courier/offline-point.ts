@@ -56,7 +56,7 @@ export async function sendOfflinePoint(vault: VaultLink, point: OfflinePoint): P
     await stream.addBlocks({ disk: announced.length - 1, offset, data });
   }
   await stream.flush();
-  const mark = job.task.action === "Take" ? vault.finalMark : {};
+  const mark = job.task.action === "Take" ? { isFinal: true } : {};
   await vault.commitPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...mark, ...stream.takeTotals() });
   return id;
 }

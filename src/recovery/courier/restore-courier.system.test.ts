@@ -7,6 +7,7 @@ import { getPriority, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
+import { restoreKeys, signGrant } from "../../../test/fixtures/recovery/restore-grant.ts";
 import { VaultProcess } from "../../../test/fixtures/recovery/vault-process.ts";
 import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
@@ -30,7 +31,7 @@ const target = () => ({ host: "127.0.0.1", port: vault.port });
 
 beforeAll(async () => {
   const retention = { recent: "1s", recentMax: 2, hourly: "1h", daily: "1d" };
-  vault = await VaultProcess.start(pathOf("vault"), { sites: { here: { restore: true }, other: {} }, retention });
+  vault = await VaultProcess.start(pathOf("vault"), { sites: { here: { restoreKeys }, other: {} }, retention });
   while ((await vault.read((reader) => reader.listGuests(null)).catch(() => undefined)) === undefined) {
     await sleep(100);
   }
@@ -76,6 +77,11 @@ const sendEmptyPoints = (site: string, name: string, ids: readonly string[]): Pr
     link.close();
   });
 
+async function findSnapshotPoint(guest: ReturnType<typeof guestOf>, name: string): Promise<number | undefined> {
+  const { snapshots } = await asSite("here", (reader) => reader.requestSnapshots(guest));
+  return snapshots.find((snapshot) => snapshot.name === name)?.point;
+}
+
 async function perform(
   task: Pick<SnapshotTask, "action" | "target" | "savedAs" | "isLastResort">,
   disks: readonly string[],
@@ -85,12 +91,14 @@ async function perform(
   const id = randomUUID();
   const recordPath = pathOf("record.json");
   const qmpPath = [pathOf(`${guest.name}.qmp`)].find(existsSync);
+  const point = task.action === "Restore" ? await findSnapshotPoint(guest, task.target) : undefined;
+  const grant = point === undefined ? undefined : signGrant(guest, point);
   const courier = new CourierChild({
     order: buildRecoveryOrder({ guest, vault: target(), tls: await issueShared("here", "site") }),
     node: "a",
     sourceSocket: pathOf("source.sock"),
     restoring: {
-      task: { ...task, id, step: "Disks" },
+      task: { ...task, id, step: "Disks", point, grant },
       term: 1,
       disks: disks.map((each) => ({ id: each, path: pathOf(each), node: qmpPath === undefined ? undefined : each })),
       qmpPath,

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
+import { restoreKeys, signGrant } from "../../../test/fixtures/recovery/restore-grant.ts";
 import { VaultProcess } from "../../../test/fixtures/recovery/vault-process.ts";
 import { issueShared } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
@@ -31,7 +32,7 @@ const bad = Buffer.from(good).fill("bad", 37 * 4096, 38 * 4096);
 let vault: VaultProcess;
 let before: { readonly id: string | undefined; readonly record: Buffer };
 
-async function perform(task: Pick<SnapshotTask, "action" | "target" | "savedAs">): Promise<string> {
+async function perform(task: Pick<SnapshotTask, "action" | "target" | "savedAs" | "grant">): Promise<string> {
   const [id, recordPath] = [randomUUID(), at("restore.json")];
   const tls = await issueShared("here", "site");
   const courier = new CourierChild({
@@ -58,7 +59,7 @@ async function perform(task: Pick<SnapshotTask, "action" | "target" | "savedAs">
 }
 
 beforeAll(async () => {
-  vault = await VaultProcess.start(join(root, "vault"), { sites: { here: { restore: true } } });
+  vault = await VaultProcess.start(join(root, "vault"), { sites: { here: { restoreKeys } } });
   while ((await vault.read((reader) => reader.listGuests(null)).catch(() => undefined)) === undefined) {
     await sleep(100);
   }
@@ -70,7 +71,8 @@ beforeAll(async () => {
   fs.writeFileSync(at("data"), image);
   await owner.boot();
   before = { id: await owner.readId("system"), record: fs.readFileSync(at("system.replica")) };
-  expect(await perform({ action: "Restore", target: "good", savedAs: "bad" })).toBe("Done");
+  const grant = signGrant(buildRecoveryOrder().guest, 1);
+  expect(await perform({ action: "Restore", target: "good", savedAs: "bad", grant })).toBe("Done");
   fs.cpSync(at(""), join(root, "restored"), { recursive: true });
 });
 

@@ -68,7 +68,7 @@ const build = (annotations: Readonly<Record<string, string>> = {}): ProtectedVm 
   return parseProtectedVm({ ...object, metadata }, "the test's ProtectedVM");
 };
 
-const open = (port = vault.port, nowMs = 5, allowsSameNamespace = false): Recoveries =>
+const open = (port = vault.port, nowMs = 5): Recoveries =>
   new Recoveries({
     cluster,
     namespace: "twinrun",
@@ -79,7 +79,6 @@ const open = (port = vault.port, nowMs = 5, allowsSameNamespace = false): Recove
       tlsSecret: "tls",
       image: "twinrun",
       pullSecrets: [],
-      allowsSameNamespace,
     },
     openCredentials: () => Promise.resolve(credentials),
     nowMs: () => nowMs,
@@ -106,7 +105,7 @@ test("the vault is queried at its Service's address, and the Namespace lists the
   expect(open().observe(build())?.site?.host).toBe("$(TWINRUN_VAULT_SERVICE_HOST)");
 });
 
-test("without consent nothing reaches the vault, unless the installation allows the same namespace", async () => {
+test("without consent nothing reaches the vault, not even for a namespace of the same name", async () => {
   const unannotated = { ...build(), metadata: { ...build().metadata, namespace: "mail" } };
   const query = { tag: "askVault", guest: "mail/web" } as const;
   const stop = {
@@ -121,8 +120,6 @@ test("without consent nothing reaches the vault, unless the installation allows 
   expect(await responseTo(query, unannotated)).toMatchObject({ guests: [], sources: [] });
   expect(await responseTo(stop)).toMatchObject({ guests: [], started: undefined });
   expect(vault.requests).toHaveLength(count);
-  expect(await responseTo(query, unannotated, open(vault.port, 5, true))).toMatchObject({ sources: ["mail"] });
-  expect(vault.requests).toHaveLength(count + 1);
 });
 
 test("settings are added to the ProtectedVM, and only a refusal is not retried", async () => {

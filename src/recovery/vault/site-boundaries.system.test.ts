@@ -3,10 +3,10 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { join } from "node:path";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
-import { type Hello, helloOf, plainMachine, VaultPeer } from "../../../test/fixtures/recovery/vault-peer.ts";
+import { type Hello, helloOf, plainMachine } from "../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../lib/assert.ts";
 import { type StoredGuest, MANIFEST_LENGTH_MAX } from "../../replication/core/journal/recovery-spec.ts";
-import { encodeBlocks, type GuestScope, VAULT_PROTOCOL_1 } from "../core/wire/vault-wire.ts";
+import { encodeBlocks, type GuestScope } from "../core/wire/vault-wire.ts";
 import type { Vault } from "./vault.ts";
 
 const GIB = 2 ** 30;
@@ -63,10 +63,6 @@ test("large VMs of the same name do not keep a VM from being listed", async () =
   }
   expect(await list("mail/web")).toHaveLength(5);
   expect(await list("mail/web", { uid: "c" })).toMatchObject([{ uid: "c", manifest }]);
-  const old = await VaultPeer.connect(bench.pki, { service: "operator", name: "admin" }, bench.port, [
-    VAULT_PROTOCOL_1,
-  ]);
-  expect(await old.ask({ tag: "guestsWanted", name: "mail/web" }, "refused")).toMatchObject({ code: "BadRequest" });
 });
 
 test("a namespace gets half of its site's VM quota, also if its VMs arrive at once", async () => {

@@ -28,7 +28,6 @@ import { VaultRefusal } from "./guests/vault-refusal.ts";
 import type { CertificateWatch } from "../../platform/net/certificate-watch.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 import { listUnencrypted } from "./guests/key-check.ts";
-import { listStandingAccess } from "./guests/restore-access.ts";
 import { assertGuestUnused, listRemovalHolds } from "./guests/guest-removal.ts";
 import { listMemoryWarnings, measureVaultMemory } from "./guests/memory-monitor.ts";
 import { assertStartNotPending, explainPendingStart } from "./guests/start-confirmation.ts";
@@ -152,7 +151,7 @@ export class VaultControl {
         ...guests.flatMap(({ unusualChange }) => unusualChange ?? []),
         ...oldRuns,
       ],
-      advice: [...listStandingAccess(config), ...listUnencrypted(config, guests)],
+      advice: listUnencrypted(config, guests),
       isFailing:
         errors.length > 0 || described.some(({ copy }) => copy !== null && (copy.isLate || copy.problem !== null)),
     };

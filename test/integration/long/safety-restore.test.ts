@@ -6,8 +6,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { GuestPairSpec } from "../../../src/api/guest-pair.ts";
 import { credentialFileName, RECOVERY_CREDENTIALS_DIRECTORY } from "../../../src/api/recovery-credentials.ts";
+import { present } from "../../../src/lib/assert.ts";
 import { readRestoreRecord } from "../../../src/recovery/courier/restore-record.ts";
 import type { SnapshotTask } from "../../../src/replication/core/journal/snapshot-task.ts";
+import { signGrant } from "../../fixtures/recovery/restore-grant.ts";
 import { buildRecoveryOrder } from "../../fixtures/replication/guest-assignment.ts";
 import { startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
@@ -75,6 +77,14 @@ test(
         );
         expect(a?.snapshots?.task).toEqual(expect.objectContaining({ state: "Done" }));
       };
+      const planRestore = async (id: string, target: string, savedAs: string): Promise<SnapshotTask> => {
+        const findPoint = ({ a }: Awaited<ReturnType<typeof cluster.waitFor>>): number | undefined =>
+          a?.snapshots?.items?.find(({ name }) => name === target)?.point;
+        const pair = await cluster.waitFor(`snapshot ${target}`, (each) => findPoint(each) !== undefined, timeoutMs);
+        const point = present(findPoint(pair), "the snapshot is listed");
+        const grant = signGrant(buildRecoveryOrder().guest, point);
+        return { id, action: "Restore", target, savedAs, step: "Disks", point, grant };
+      };
       const run = async (): Promise<void> => {
         // With this RPO, only a request causes another point.
         await patch({
@@ -91,7 +101,7 @@ test(
         await write(0);
         await perform({ id: "take", action: "Take", target: "good", step: "Vault" });
         await write(1);
-        const restore = { id: "restore", action: "Restore", target: "good", savedAs: "saved", step: "Disks" } as const;
+        const restore = await planRestore("restore", "good", "saved");
         await stop();
         const file = openSync(diskOf("a"), "r+");
         writeSync(file, randomBytes(32 * MIB), 0, 32 * MIB, 64 * MIB);
@@ -129,7 +139,7 @@ test(
           [true, false],
         ]);
 
-        const undo = { ...restore, id: "undo", target: "saved", savedAs: "saved-again" };
+        const undo = await planRestore("undo", "saved", "saved-again");
         await perform({ ...undo, step: "Vault" });
         await write(3);
         await stop();

@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
 import { silentLog } from "../../../src/platform/telemetry/log.ts";
-import { VAULT_PROTOCOL_1 } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { GuestStore } from "../../../src/recovery/vault/store/guest-store.ts";
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
 import { helloOf, VaultPeer } from "../../fixtures/recovery/vault-peer.ts";
@@ -91,13 +90,9 @@ test("a year of points survives a pause, holds the right data and can be listed 
     }
   });
 
-  const list = async (protocols?: readonly string[]): Promise<readonly number[] | undefined> => {
-    const reader = await VaultPeer.connect(bench.pki, operator, bench.port, protocols);
-    const { guests } = await reader.ask({ tag: "guestsWanted", name: "shop/web" }, "guests");
-    return guests[0]?.points.map(({ number }) => number);
-  };
-  expect(await list()).toEqual(numbers);
-  expect(await list([VAULT_PROTOCOL_1])).toHaveLength(64);
+  const reader = await VaultPeer.connect(bench.pki, operator, bench.port);
+  const { guests } = await reader.ask({ tag: "guestsWanted", name: "shop/web" }, "guests");
+  expect(guests[0]?.points.map(({ number }) => number)).toEqual(numbers);
   const { points } = await (await bench.connect("site", "hamburg")).ask(helloOf("web", DISK_BYTES), "welcome");
   expect(points).toHaveLength(64);
   expect(points.slice(0, 32).map(({ number }) => number)).toEqual(numbers.slice(0, 32));

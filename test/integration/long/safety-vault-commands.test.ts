@@ -197,7 +197,7 @@ async function prepareDamage(): Promise<{ readonly first: Buffer; readonly secon
 /** Acts as the source site of a failback. */
 async function failBack(uid: string, ...flags: string[]): Promise<void> {
   const site = await bench.connect("site", "here");
-  const returned = cli("return", uid, "--force", "--yes", ...flags);
+  const returned = cli("failback", uid, "--force", "--yes", ...flags);
   let point: number | undefined;
   while (point === undefined) {
     await Promise.race([sleep(50), returned.then(succeed)]);
@@ -310,7 +310,7 @@ test("work on a point that is damaged later leaves the vault only with --allow-d
   flipBit("web", data);
   expect(await cli("export", "web", "--to", newFile())).toEqual(failure("damaged"));
   expect((await exportDisk("web", "--allow-damaged"))[MIB]).toBe(WORK);
-  expect(await cli("return", "web", "--yes")).toEqual(failure("--allow-damaged"));
+  expect(await cli("failback", "web", "--yes")).toEqual(failure("--allow-damaged"));
   await failBack("web", "--allow-damaged");
   await cli("verify");
   expect(guestOf("web").points.filter(({ damage }) => damage === undefined)).toMatchObject([{ number: 1 }]);

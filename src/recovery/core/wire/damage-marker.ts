@@ -1,6 +1,6 @@
 /**
- * Damage marker: a damaged point is reported to sites and operators as a failed test with a fixed prefix. Earlier
- * releases reject unknown fields, but already skip a point whose test has failed.
+ * Damage marker: a damaged point is reported to sites and operators as a failed test with a fixed prefix. The wire
+ * has no field for damage, and every reader skips a point whose test has failed.
  */
 import type { PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 

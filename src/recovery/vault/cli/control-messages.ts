@@ -172,8 +172,8 @@ export type ControlResults = {
     readonly growthBytesPerDay: number;
     readonly memory: VaultMemory;
     readonly problems: readonly string[];
-    /** Settings that work, but could be safer. Separate, because monitors expect no `problems`. Absent before 0.4.0. */
-    readonly advice?: readonly string[] | undefined;
+    /** Settings that work, but could be safer. Separate, because monitors expect no `problems`. */
+    readonly advice: readonly string[];
     /** True if points are damaged, refused or unreadable, a failover is unconfirmed, or copies fail. */
     readonly isFailing?: boolean | undefined;
   };

@@ -39,7 +39,7 @@ describe("status", () => {
     const start = { generation: 1, by: "ann", reason: "flood", at: "2026-05-02T10:00:00Z", run: null };
     const moved: VaultGuestStatus = { ...web, guest: "shop/db", isConnected: false, lastTest: null, start };
     const lines = formatVaultStatus(
-      { guests: [web, moved], freeBytes: 5e12, growthBytesPerDay: 4e11, problems: ["x\ny"] },
+      { guests: [web, moved], freeBytes: 5e12, growthBytesPerDay: 4e11, problems: ["x\ny"], advice: [] },
       now,
       plainPalette,
     );
@@ -48,8 +48,8 @@ describe("status", () => {
 });
 
 test("the status ends with its advice", () => {
-  const status = { guests: [web], freeBytes: 1, growthBytesPerDay: 0, problems: [], advice: ["remove restore: true"] };
-  expect(formatVaultStatus(status, now, plainPalette).at(-1)).toBe("remove restore: true");
+  const status = { guests: [web], freeBytes: 1, growthBytesPerDay: 0, problems: [], advice: ["set encryptionKeyPath"] };
+  expect(formatVaultStatus(status, now, plainPalette).at(-1)).toBe("set encryptionKeyPath");
 });
 
 test("has a column for copies, and lists copy errors", () => {
@@ -58,7 +58,11 @@ test("has a column for copies, and lists copy errors", () => {
     { ...web, copy: { newest, isLate: false, waitingBytes: 0, problem: null } },
     { ...web, copy: { newest: null, isLate: true, waitingBytes: 2 ** 30, problem: "no space" } },
   ];
-  const lines = formatVaultStatus({ guests, freeBytes: 1, growthBytesPerDay: 0, problems: [] }, now, plainPalette);
+  const lines = formatVaultStatus(
+    { guests, freeBytes: 1, growthBytesPerDay: 0, problems: [], advice: [] },
+    now,
+    plainPalette,
+  );
   expect(lines[0]).toMatch(/ RUNS +COPIED$/);
   expect(lines[1]).toEqual(textWith("3h"));
   expect(lines[2]).toEqual(textWith("1 GiB"));

@@ -45,7 +45,7 @@ function formatTimeLeft(freeBytes: number, growthBytesPerDay: number): string {
 }
 
 export function formatVaultStatus(
-  { guests, freeBytes, growthBytesPerDay, problems, advice = [] }: Omit<ControlResults["status"], "memory">,
+  { guests, freeBytes, growthBytesPerDay, problems, advice }: Omit<ControlResults["status"], "memory">,
   nowMs: number,
   palette: Palette,
 ): readonly string[] {

@@ -219,7 +219,7 @@ test("a grown disk is reported, and another start ends the failback and stops th
   expect((await queryLocation(home, "web"))?.returnPoint).toBeUndefined();
 });
 
-test("an overtaken failback cannot be cancelled, also by an operator of an earlier release", async () => {
+test("an overtaken failback cannot be cancelled, with or without the field that 0.5.0 sends", async () => {
   const request = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
   expect((await query(operator, request, "returnProgress")).phase).toBe("Overtaken");
   expect(await cancel("r3")).toBe("Overtaken");

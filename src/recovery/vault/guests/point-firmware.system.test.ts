@@ -9,15 +9,11 @@ import { type Hello, helloOf } from "../../../../test/fixtures/recovery/vault-pe
 import { createBootSector } from "../../../../test/fixtures/replication/boot-sector.ts";
 import { present } from "../../../lib/assert.ts";
 import { encodeFirmwareImage, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
-import { encodeBlocks, VAULT_PROTOCOL_1, VAULT_PROTOCOLS } from "../../core/wire/vault-wire.ts";
+import { encodeBlocks } from "../../core/wire/vault-wire.ts";
 import { readStoredFirmware } from "./point-firmware.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { once } from "node:events";
 import { readRunTpm } from "../machine/run-tpm.ts";
-import { filesOf } from "../../../platform/net/pki.ts";
-import { TlsCredentials } from "../../../platform/net/tls.ts";
-import { Throttle } from "../../../platform/telemetry/throttle.ts";
-import { VaultLink } from "../../courier/vault-link.ts";
 
 let bench: VaultBench;
 beforeEach(async () => {
@@ -44,23 +40,6 @@ test("a vault without a key refuses a TPM", async () => {
   const courier = await bench.connect("site", "hamburg");
   expect(await courier.ask(helloWithTpm(2 ** 20), "refused")).toMatchObject({ code: "NotAllowed" });
   courier.close();
-});
-
-test("a courier sends no TPM over the protocol of 0.1.0, whose vaults would store it without a key", async () => {
-  const encryptionKeyPath = join(bench.directory, "key");
-  writeFileSync(encryptionKeyPath, randomBytes(48).toString("base64"));
-  await bench.start({ sites: { hamburg: {} }, encryptionKeyPath });
-  const greet = async (protocols: readonly string[], hello: Hello): Promise<unknown> => {
-    const credentials = await TlsCredentials.open(filesOf(bench.pki, { service: "site", name: "hamburg" }));
-    const vault = { host: "127.0.0.1", port: bench.port };
-    const { signal } = new AbortController();
-    const link = await VaultLink.connect({ vault, credentials, throttle: new Throttle(), signal, protocols });
-    credentials.close();
-    return link.handshake(hello).finally(() => link.close());
-  };
-  await expect(greet([VAULT_PROTOCOL_1], helloWithTpm(2 ** 20))).rejects.toMatchObject({ detail: { code: "Refused" } });
-  expect(await greet([VAULT_PROTOCOL_1], helloOf("plain", 2 ** 20))).toMatchObject({ tag: "welcome" });
-  expect(await greet(VAULT_PROTOCOLS, helloWithTpm(2 ** 20))).toMatchObject({ tag: "welcome" });
 });
 
 test("the TPM of a run is encrypted on the disk, and its changes reach the next point", async () => {

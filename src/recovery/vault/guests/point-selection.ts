@@ -43,7 +43,7 @@ export function selectPoint(guest: Guest, selector: PointSelector, warn: (line: 
 export const formatPointDamage = (name: string, { number, damage }: StoredPoint): string =>
   `point ${number} of ${name} is damaged (${damage?.problem ?? ""})`;
 
-/** The wire has no code for damage. Readers of all releases treat NotFound as final. */
+/** The wire has no code for damage. Readers treat NotFound as final. */
 const refuseDamaged = (name: string, point: StoredPoint, fix: string): VaultRefusal =>
   new VaultRefusal("NotFound", `${formatPointDamage(name, point)}: ${fix}`).withSubcode("PointDamaged");
 

@@ -5,9 +5,8 @@ import { assertWithinGuestQuota } from "./site-limits.ts";
 test.each([
   ["alone at its site", {}, [], 20],
   ["beside another", {}, ["bank/db"], 10],
-  ["with limitNamespaces", { limitNamespaces: true }, [], 10],
-  ["without limitNamespaces", { limitNamespaces: false }, ["bank/db"], 19],
-  ["with its own limit", { limitNamespaces: false, guestsPerNamespaceMax: 3 }, [], 3],
+  ["with a lower limit", { guestsPerNamespaceMax: 3 }, [], 3],
+  ["with a higher limit", { guestsPerNamespaceMax: 20 }, ["bank/db"], 19],
 ])("the VMs of a namespace %s", (_when, given, others: readonly string[], count) => {
   const addAfter = (length: number) => (): void => {
     const names = [...others, ...Array.from({ length }, (_, index) => `shop/${index}`)];

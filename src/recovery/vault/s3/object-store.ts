@@ -116,7 +116,7 @@ export class ObjectStore {
 
   /**
    * Reads an object's lock back, and sets it if it is missing: Ceph before 19 ignores the lock of a multipart upload. Throws if the
-   * object stays unlocked. Accounts that were set up for version 0.1 may not read locks; then the lock is only set.
+   * object stays unlocked. If the account may not read locks, the lock is only set.
    */
   async ensureLock(object: StoredObject, untilMs: number, signal?: AbortSignal): Promise<void> {
     const isLocked = await this.#isLocked(object, untilMs, signal);

@@ -1,10 +1,10 @@
 import { afterEach, expect, test } from "@jest/globals";
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
-import { helloOf, VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
+import { helloOf } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
 import { Throttle } from "../../../platform/telemetry/throttle.ts";
-import { encodeBlocks, HASH_BYTES, VAULT_PROTOCOL_1, VAULT_PROTOCOLS } from "../../core/wire/vault-wire.ts";
+import { encodeBlocks, HASH_BYTES } from "../../core/wire/vault-wire.ts";
 import { VaultLink } from "../../courier/vault-link.ts";
 
 const site = { service: "site", name: "here" } as const;
@@ -13,16 +13,14 @@ let bench: VaultBench;
 
 afterEach(() => bench.remove());
 
-test("the hashes of empty parts are sent only to couriers of the first protocol", async () => {
+test("the hashes of empty parts are sent as runs of zeros", async () => {
   bench = await VaultBench.create([site]);
   await bench.start({ sites: { here: {} } });
-  for (const protocol of VAULT_PROTOCOLS) {
-    const peer = await VaultPeer.connect(bench.pki, site, bench.port, [protocol]);
-    await peer.ask(hello, "welcome");
-    peer.say({ tag: "hashesWanted", disk: 0, firstGranule: 0, count: 4096 });
-    expect((await peer.hear())?.tag).toBe(protocol === VAULT_PROTOCOL_1 ? "hashes" : "zeros");
-    peer.close();
-  }
+  const peer = await bench.connect("site", "here");
+  await peer.ask(hello, "welcome");
+  peer.say({ tag: "hashesWanted", disk: 0, firstGranule: 0, count: 4096 });
+  expect((await peer.hear())?.tag).toBe("zeros");
+  peer.close();
 
   const credentials = await TlsCredentials.open(filesOf(bench.pki, site));
   const vault = { host: "127.0.0.1", port: bench.port };

@@ -80,15 +80,13 @@ const hasRecordOf = ({ record }: VaultGuest, { generation, at }: StartRef): bool
 
 export class ReaderSession {
   readonly #host: ReaderHost;
-  readonly #acceptsFullLists: boolean;
   /** Resolves when the connection has drained. */
   readonly #send: (parts: VaultFrameParts) => Promise<void>;
   /** The point that was read last, which is kept open from one part to the next. */
   #open: OpenPoint | undefined;
 
-  constructor(host: ReaderHost, acceptsFullLists: boolean, send: (parts: VaultFrameParts) => Promise<void>) {
+  constructor(host: ReaderHost, send: (parts: VaultFrameParts) => Promise<void>) {
     this.#host = host;
-    this.#acceptsFullLists = acceptsFullLists;
     this.#send = send;
   }
 
@@ -193,9 +191,9 @@ export class ReaderSession {
     const guests = readable.filter(
       (guest) => (name === null || guest.name === name) && (uid === undefined || this.#host.uidOf(guest) === uid),
     );
-    // The manifests of many VMs of one name would not fit. A reader of version 2 requests the one that it needs by uid.
-    const omitted = guests.length > 1 && this.#acceptsFullLists ? { manifest: undefined } : {};
-    const limit = name !== null && this.#acceptsFullLists ? FULL_LIST_POINTS_MAX : SHORT_LIST_POINTS_MAX;
+    // The manifests of many VMs of one name would not fit. A reader requests the one that it needs by uid.
+    const omitted = guests.length > 1 ? { manifest: undefined } : {};
+    const limit = name !== null ? FULL_LIST_POINTS_MAX : SHORT_LIST_POINTS_MAX;
     for (let pointsMax = limit; ; pointsMax = Math.floor(pointsMax / 2)) {
       const list = guests.slice(0, GUESTS_MAX).map((guest) => {
         const points = guest.points.filter(({ number }) => number <= point);
@@ -208,7 +206,7 @@ export class ReaderSession {
       if (pointsMax === 0) {
         throw new VaultRefusal(
           "BadRequest",
-          `${guests.length} VMs do not fit into one reply: select one by its uid, which needs Twinrun 0.2.0 or newer`,
+          `${guests.length} VMs do not fit into one reply: select one by its uid`,
         );
       }
     }

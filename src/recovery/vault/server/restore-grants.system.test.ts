@@ -17,7 +17,6 @@ import { GuestSnapshots } from "../../agent/guest-snapshots.ts";
 import { encodeRestoreKey, signRestoreTerms } from "../../client/grant-signature.ts";
 import { VaultReader } from "../../client/vault-reader.ts";
 import type { Vault } from "../vault.ts";
-import { type ControlCall, VaultControl } from "../vault-control.ts";
 
 const site = { service: "site", name: "here" } as const;
 const operatorKey = generateKeyPairSync("ed25519").privateKey;
@@ -110,7 +109,7 @@ test("nothing else opens a point", async () => {
   const [terms = ""] = grantOf().split(".");
   const [, signature = ""] = grantOf({ point: 2 }).split(".");
   for (const [grant, reason] of [
-    [undefined, "has no grant: upgrade"],
+    [undefined, "has no grant: check"],
     [grantOf({ uid: db.guest.uid }), "the grant is for"],
     [grantOf({ name: db.guest.name }), "the grant is for"],
     [grantOf({ point: 2 }), "the grant is for point 2"],
@@ -173,20 +172,6 @@ test("access ends with the grant, and the agent extends it with the operator's n
   expect(await listReadable()).toEqual([`${web.guest.name}/1`]);
 }, 120_000);
 
-test("a site of release 0.2.0 is told what is missing, and restores with `restore: true`, of which the status warns", async () => {
-  const requestAsEarlier = async (): Promise<unknown> => {
-    const peer = await VaultPeer.connect(bench.pki, site, bench.port, ["twinrun-vault/3"]);
-    peer.say({ tag: "restoreWanted", guest: web.guest.uid, name: web.guest.name, target: "2" });
-    return peer.hear().finally(() => peer.close());
-  };
-  const readStatus = () => new VaultControl(vault()).execute({ tag: "status" }, {} as ControlCall);
-  expect(JSON.stringify(await requestAsEarlier())).toContain("upgrade the site's operator and agents");
-  expect(await readStatus()).toMatchObject({ result: { problems: [], advice: [] } });
-  configure({ sites: { here: { restore: true } } });
-  expect(JSON.stringify(await requestAsEarlier())).toContain("restorePoint");
-  expect(await listReadable()).toEqual([`${web.guest.name}/2`]);
-  expect(await request(grantOf())).toMatchObject({ number: 1 });
-  expect(await readStatus()).toMatchObject({
-    result: { problems: [], advice: [expect.stringContaining("restore: true")], isFailing: false },
-  });
+test("a site with a protocol that has no grants cannot connect", async () => {
+  await expect(VaultPeer.connect(bench.pki, site, bench.port, ["twinrun-vault/3"])).rejects.toThrow(/protocol/i);
 }, 120_000);

@@ -40,7 +40,7 @@ export async function serveSnapshotRequest(
       damaged: damage !== undefined,
     })),
   );
-  const mayRestore = settings.restore === true || (settings.restoreKeys ?? []).length > 0;
+  const mayRestore = (settings.restoreKeys ?? []).length > 0;
   return { tag: "snapshots", snapshots, disks: points[0]?.disks ?? [], mayRestore, nowMs: Date.now() };
 }
 
@@ -77,7 +77,7 @@ async function openRestorePoint(
   const nowMs = Date.now();
   const terms = evaluateGrant(record, settings, { point: number, grant, nowMs });
   // A courier may still present the expired predecessor of a stored grant.
-  if (typeof terms === "string" && settings.restore !== true && !isPointGranted(record, settings, number, nowMs)) {
+  if (typeof terms === "string" && !isPointGranted(record, settings, number, nowMs)) {
     throw new VaultRefusal("NotAllowed", `site ${record.site} may not read point ${number}, because ${terms}`);
   }
   assertIntact(guest, number, "restore another point");

@@ -1,7 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { createHash, randomBytes } from "node:crypto";
-import { mkdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { zstdCompressSync, zstdDecompressSync } from "node:zlib";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
@@ -298,30 +296,4 @@ test("[superseded-source] a source is superseded when its guest is started elsew
   await control.execute({ ...release, forcesOwner: true }, call);
   (await sendHello("hamburg", helloOf("moved", diskBytes))).close();
   admin.close();
-});
-
-test("a vault that has run release 0.2.0 gives back a VM that a cluster has started, without an override", async () => {
-  const upgraded = await VaultBench.create([
-    { service: "site", name: "hamburg" },
-    { service: "operator", name: "admin" },
-  ]);
-  try {
-    const changes = { sites: { hamburg: {} }, operators: ["admin"] };
-    const { directory } = upgraded.configOf(changes);
-    await mkdir(directory, { recursive: true });
-    await writeFile(join(directory, "compatibility-version"), "0.2.0\n");
-    const vault = await upgraded.start(changes);
-    const [courier, admin] = [await upgraded.connect("site", "hamburg"), await upgraded.connect("operator", "admin")];
-    await courier.ask(helloOf("old", diskBytes), "welcome");
-    courier.endPoint("first");
-    await courier.expect("pointKept");
-    await admin.ask({ tag: "startWanted", guest: "old", by: "ann", reason: "flood" }, "started");
-    const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
-    const release = { tag: "stop", guest: "old", by: "ann", isForced: false, givesBack: true, patienceMs: 0 } as const;
-    await new VaultControl(vault).execute(release, call);
-    expect(vault.guests[0]?.record.start).toBeNull();
-    [courier, admin].forEach((peer) => peer.close());
-  } finally {
-    await upgraded.remove();
-  }
 });

@@ -12,7 +12,7 @@
  * and enough newer points of its period have replaced it.
  *
  * Weekly and monthly points are the first daily points of calendar weeks and months. They are derived and have no
- * stored tier, because 0.1.0 refuses a manifest with an unknown one.
+ * stored tier.
  */
 import type { PointGroup, PointKind } from "../../../replication/core/journal/recovery-spec.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
