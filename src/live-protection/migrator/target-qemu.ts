@@ -159,9 +159,9 @@ export class TargetQemu {
     }
   }
 
-  /** Call after the load. `writeThrough` is undefined if the source has not reported its disks. */
-  async restoreCaches(writeThrough: readonly string[] | undefined, log: Log): Promise<void> {
-    const failure = await restoreWriteCaches(this.#qmp, { writeThrough: writeThrough?.map(hashDeviceName) }, log);
+  /** Call after the load. */
+  async restoreCaches(writeThrough: readonly string[], log: Log): Promise<void> {
+    const failure = await restoreWriteCaches(this.#qmp, { writeThrough: writeThrough.map(hashDeviceName) }, log);
     if (failure !== undefined) {
       throw failure;
     }

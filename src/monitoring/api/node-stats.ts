@@ -39,8 +39,7 @@ const sideStats = struct({
    * its first packet until the engine starts to release the packets. It includes the wait for the checkpoint to start,
    * the pause, the phase `acknowledge` (which contains `ship`), and any CPU wait of either engine in that time. It
    * excludes the time before QEMU wrote the packet, the writes to the tap, and output released because the standby was
-   * lost. With a shim of an older release it starts when the engine first saw the packet. It does not grow in
-   * HighAvailability.
+   * lost. It does not grow in HighAvailability.
    */
   hold: total.optional(),
   /** Packets that the guest has sent. */

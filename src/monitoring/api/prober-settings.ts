@@ -1,9 +1,4 @@
-/**
- * Prober settings, which the chart passes to the operator as JSON in an environment variable. Without it nothing is probed.
- *
- * It is not a flag, because the image of an earlier release, which runs with this chart during an upgrade, rejects
- * unknown flags.
- */
+/** Prober settings, which the chart passes to the operator as JSON in an environment variable. Without it nothing is probed. */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 import { objectName, oneOf, struct, text, integerInRange } from "../../api/fields.ts";

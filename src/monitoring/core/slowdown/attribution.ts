@@ -65,7 +65,7 @@ function listPossibleDelays(comparison: Comparison): readonly TimePart[] {
     { layer: "ProcessorLimit", ms: now.roundTripsCount * throttled * LIMIT_PERIOD_MS },
     // Every packet passes QEMU's main thread, which may wait at the same time as the vCPUs or after them.
     ...chargeQemuWait(comparison, mainLoopMs),
-    // A starved engine sees a response late, and with the shim of an earlier release the hold counts only from then on.
+    // A starved engine sees a response late.
     chargeEngineWait(comparison, "primary", now.roundTripsCount * starvedMsOf(comparison, "primary")),
     ...claimConfirmation(comparison),
   ];
