@@ -21,7 +21,6 @@ export const AGENT_PROGRAM = {
     shim: { value: "FILE", help: "the library to preload into QEMU" },
     "heartbeat-port": { value: "PORT", help: "the port for heartbeats between agents" },
     uplink: { value: "NAME", multiple: true, help: "an interface over which clients reach the VMs" },
-    "no-derive-uplinks": { help: "without --uplink, do not watch the physical ports of each VM's bridges" },
     "no-relax-conntrack": { help: "do not set the sysctl net.netfilter.nf_conntrack_tcp_be_liberal" },
     "verify-window": { value: "WINDOW", help: 'when weekly verifications may start, such as "22:00-05:00 UTC"' },
     metrics: { value: "HOST:PORT", help: "the listen address for metrics" },
@@ -30,9 +29,9 @@ export const AGENT_PROGRAM = {
     "log-level": { value: "LEVEL", help: "debug, info, warn, error or silent (default: info)" },
     "stop-timeout-ms": { value: "MS", help: "the timeout for switchovers when the agent stops (default: 20000)" },
     engine: { value: "FILE", help: "the engine program (default: the one of this release)" },
+    check: { help: "only check the configuration, the assignments and the running VMs, such as before an upgrade" },
     successor: { help: "wait until the agent that uses the run directory exits, then take over" },
     // A port cannot show this, because the previous agent listens on the same one.
     "started-link": { value: "PATH", help: "a symbolic link that resolves only while this is the node's active agent" },
-    "unready-file": { value: "PATH", help: "ignored; accepted for the pods of earlier charts" },
   },
 } as const satisfies ProgramSpec;

@@ -1,5 +1,5 @@
 /** Process lifecycle tests: the real agent with real QEMU processes and a fake engine. */
-import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, statSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -20,6 +20,10 @@ import type { FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import type { FoundGuest } from "../replication/core/assignment.ts";
 import type { GuestStatus } from "./guest-status.ts";
 import { readIdentity } from "../platform/linux/linux-process.ts";
+import { listDescriptors } from "../platform/linux/pod-descriptors.ts";
+import { SHIM_LINK, WORD } from "../platform/memory/shim-layout.ts";
+
+const shimPath = new URL("../../build/twinrun-shim.so", import.meta.url).pathname;
 
 const webQemu = {
   tag: "local",
@@ -652,6 +656,69 @@ describe("the endpoint", () => {
       expect((await host.requestOverTls("GET", path, metricsPort, operator))?.code).toBe(403);
     }
     expect((await host.requestOverTls("POST", "/guests/web/start", metricsPort, operator))?.code).toBe(403);
+  });
+});
+
+describe("an upgrade", () => {
+  const shim = ["--shim", shimPath];
+
+  async function startPrimary(assignment = web): Promise<{ host: AgentHost; running: Running }> {
+    const host = await openHost();
+    host.assign(assignment);
+    host.script("web", { wants: "primary" });
+    await host.start(...shim);
+    return { host, running: await untilRunning(host) };
+  }
+
+  async function expectRefusal(host: AgentHost, before: Running, flags: string[], ...names: string[]): Promise<void> {
+    for (const mode of ["--check", "--successor"]) {
+      host.output = "";
+      expect(await host.startRefused(mode, ...flags)).toBe(2);
+      names.forEach((name) => expect(host.output).toContain(name));
+      expect(host.output).not.toContain("another agent is running");
+    }
+    expect(await host.guest("web")).toMatchObject({ enginePid: before.enginePid, qemu: before.qemu });
+    expect(host.listEngines()).toEqual([before.enginePid]);
+  }
+
+  test("is checked beside the running agent, with the assignments", async () => {
+    const { host, running } = await startPrimary();
+    expect(await host.startRefused("--check")).toBe(0);
+    host.writeAssignments(readFileSync(host.assignmentPath, "utf8").replace('"auto"', '"softDirty"'));
+    host.output = "";
+    expect(await host.startRefused("--check")).toBe(2);
+    expect(host.output).toMatch(/twinrun agent: .*tracker: must be auto/s);
+    expect(await host.guest("web")).toMatchObject({ enginePid: running.enginePid, qemu: running.qemu });
+  });
+
+  test("is refused for a field that the configuration no longer has", async () => {
+    const { host, running } = await startPrimary();
+    const config = join(host.directory, "agent.json");
+    writeFileSync(config, JSON.stringify({ probeHosts: true }));
+    await expectRefusal(host, running, ["--config", config], "probeHosts");
+  });
+
+  test("is refused while a QEMU has an outdated shim, also after the agent has died", async () => {
+    const { host, running } = await startPrimary();
+    const [header = ""] = listDescriptors(running.qemu.pid, SHIM_LINK);
+    const fd = openSync(header, "r+");
+    writeSync(fd, Buffer.alloc(4), 0, 4, 4 * WORD.readsLeaseEnd);
+    closeSync(fd);
+    await expectRefusal(host, running, [], "VM web", "shim", "Under 0.5.0");
+    await host.stop("SIGKILL");
+    expect(await host.startRefused()).toBe(2);
+    expect(host.listQemus()).toEqual([running.qemu.pid]);
+  });
+
+  test("is refused while a VM uses the soft-dirty tracker, or would lose its protection", async () => {
+    const { host, running } = await startPrimary({
+      ...web,
+      qemu: { ...webQemu, args: [...webQemu.args, "-netdev", "user,id=extra,restrict=on"] },
+    });
+    const report = { ...buildReport({ role: "primary", state: "protected" }), tracker: "softDirty" as "none" };
+    await host.sendFromEngine("web", { tag: "report", report });
+    await until("the agent has the report", async () => (await host.guest("web"))?.report);
+    await expectRefusal(host, running, [], "softDirty", "Under 0.5.0", "allowUserNetworking");
   });
 });
 

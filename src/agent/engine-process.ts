@@ -36,10 +36,6 @@ export type EngineEnded = {
 const NODE_FLAGS = ["--max-semi-space-size=8", "--expose-gc", "--max-old-space-size=192", "--v8-pool-size=1"];
 export const ENGINE_MARKER = "TWINRUN_ENGINE";
 const WARM_UP_TIMEOUT_MS = 20_000;
-/** The engine maps unsealed memory of any QEMU that claims such a shim (platform/memory/pod-files.ts). */
-const BUS_ERROR =
-  "signal SIGBUS; a QEMU with the shim of an earlier release causes that if it truncates its shared memory: " +
-  "replace this replica, or restart the VM";
 
 /** Starts the engine of the guest with this run directory. It loads its code, and then waits to be configured. */
 export function forkEngine(program: EngineProgram, runDirectory: string): ChildProcess {
@@ -52,10 +48,7 @@ export function forkEngine(program: EngineProgram, runDirectory: string): ChildP
 }
 
 function formatExitStatus(code: number | null, signal: NodeJS.Signals | null): string {
-  if (signal === null) {
-    return `status ${code ?? "unknown"}`;
-  }
-  return signal === "SIGBUS" ? BUS_ERROR : `signal ${signal}`;
+  return signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
 }
 
 export class EngineProcess extends IpcChild<AgentMessage> {

@@ -385,7 +385,7 @@ test.each([
 );
 
 // After an upgrade of the package in place, a running agent starts engines of another release.
-test("the uplinks' health is sent in a form that an engine of 0.3.0 reads too", async () => {
+test("the uplinks' health is sent in a form that an engine of 0.5.0 reads too", async () => {
   const runner = await startRunner();
   (["degraded", "down", "up"] as const).forEach((uplinks) => runner.setHealth(uplinks));
   await until("the engine has received all messages", () => listReceived("health")[2]);

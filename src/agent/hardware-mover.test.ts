@@ -56,7 +56,7 @@ test("an evacuated host reports itself as unhealthy for six hours after its fail
   expect(heartbeats.isOwnHardwareHealthy).toBe(true);
 });
 
-test("a ping says whether the hardware is healthy, and one of an earlier release never does", () => {
+test("a ping says whether the hardware is healthy, and a plain sequence number never does", () => {
   const sequences = [
     encodeHealthInSequence(7, true),
     encodeHealthInSequence(0xffff_ffff, true),

@@ -8,11 +8,8 @@ import { findFreePort } from "../../test/fixtures/free-port.ts";
 import { until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildAssignment } from "../../test/fixtures/replication/guest-assignment.ts";
 import { ensureCaDirectory, issueCertificate } from "../platform/net/pki.ts";
-import { connectSecurely } from "../platform/net/secure-connect.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { silentLog as log } from "../platform/telemetry/log.ts";
-import { encodeNodeHeartbeat, NodeHeartbeatDecoder } from "../replication/core/node-heartbeat.ts";
-import { GUEST_UPLINKS_REVISION, REVISION_PROTOCOLS } from "../replication/core/revision.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 
 const [host, relayHost] = ["127.0.0.1", "127.0.0.2"];
@@ -74,26 +71,6 @@ test("a peer learns which VM has lost its uplink", async () => {
   await Promise.all([waitForUplinks(b, "a", "false,true"), waitForUplinks(a, "b", "true,false")]);
   a.setGuestsWithoutUplink([]);
   expect(await waitForUplinks(b, "a", "true,true")).toBe(true);
-}, 60_000);
-
-test("a peer of an earlier release exchanges one state for all VMs", async () => {
-  const [directory, port] = [await createCa(), await findFreePort()];
-  const b = await startNode(directory, port, "b", "a");
-  b.setGuestsWithoutUplink(["db"]);
-  const credentials = await TlsCredentials.open(
-    await issueCertificate(directory, { identity: { service: "node", name: "a" } }),
-  );
-  const dial = { target: { host, port }, credentials, expected: { service: "node" }, timeoutMs: 10_000 } as const;
-  const protocols = REVISION_PROTOCOLS.slice(-GUEST_UPLINKS_REVISION);
-  const { socket } = await until("b listens", () => connectSecurely({ ...dial, protocols }).catch(() => undefined));
-  cleanups.push(
-    () => credentials.close(),
-    () => socket.destroy(),
-  );
-  const [first] = (await once(socket, "data")) as [Buffer];
-  expect(new NodeHeartbeatDecoder().push(first)[0]).toMatchObject({ tag: "ping", uplinksUp: false });
-  socket.write(encodeNodeHeartbeat({ tag: "ping", uplinksUp: false, sequence: 1, sentAtMs: 0 }));
-  await waitForUplinks(b, "a", "false,false");
 }, 60_000);
 
 test("a link is up again when the network works, even if its old connection stays silent", async () => {

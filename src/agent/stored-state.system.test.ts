@@ -7,7 +7,6 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { startEtcd } from "../../test/fixtures/quorum/etcd-members.ts";
-import { type FakeLease, FakeLeases } from "../../test/fixtures/quorum/fake-leases.ts";
 import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import type { FoundGuest } from "../replication/core/assignment.ts";
@@ -16,7 +15,6 @@ import { takeStandbyPosition } from "../replication/engine/guest/standby-positio
 import { VerificationWatch, type VerificationWatchOptions } from "../replication/engine/session/verification-watch.ts";
 import { EtcdStore } from "../replication/quorum/etcd-store.ts";
 import { FileStore } from "../replication/quorum/file-store.ts";
-import { LeaseStore } from "../replication/quorum/lease-store.ts";
 import type { RecordStore } from "../replication/quorum/record-store.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
 
@@ -28,7 +26,6 @@ const stored = JSON.parse(
   readonly records: readonly QuorumRecord[];
   readonly fileStore: Files;
   readonly etcd: readonly object[];
-  readonly leases: readonly FakeLease[];
   readonly runDirectories: { readonly standby: Files; readonly shutDown: Files };
 };
 
@@ -82,12 +79,6 @@ test(
   },
   TIMEOUT_MS,
 );
-
-test("a Lease store has all records, and accepts changes", async () => {
-  const leases = new FakeLeases();
-  stored.leases.forEach((lease) => leases.leases.set(lease.metadata.name, lease));
-  await expectRecords(new LeaseStore({ leases }));
-});
 
 test("a standby's run directory has its faults and the checkpoint that its QEMU holds", () => {
   const files = stored.runDirectories.standby;

@@ -31,7 +31,6 @@ function start(uplinks: readonly string[]) {
     node: "a",
     runDirectory: directory,
     uplinks: [],
-    derivesUplinks: true,
     runners: new Map([["web", runner]]),
     faults: { record: jest.fn(), retainLinks: jest.fn() },
     onChanged: jest.fn(),

@@ -8,7 +8,7 @@ usage: twinrun pki --dir DIRECTORY --node NAME... --quorum NAME...    create cer
        twinrun join --dir DIRECTORY [--service] INVITATION            obtain a certificate from another host's CA
        twinrun quorum --listen HOST:PORT --store STORE ...            run a quorum server
        twinrun pair status|force-sole|import --directory DIRECTORY    manage the pair store of two servers
-       twinrun agent --config FILE                                    run the agent of a host
+       twinrun agent --config FILE [--check]                          run the agent of a host, or check that it can
        twinrun accept-content --vm NAME --node NAME                   declare a replica's restored volumes good
        twinrun vault --config FILE                                    store recovery points from other sites
        twinrun vault help                                             test recovery points, start VMs from them, ...

@@ -1,6 +1,6 @@
 /** A VM with a NIC whose output cannot be buffered serves its clients, and is not reported as protected. */
 import { expect, jest, test } from "@jest/globals";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
@@ -27,12 +27,12 @@ function addUserNic(lab: Lab): void {
   }
 }
 
-test("hosts that began with 0.3.0 still protect a VM with user networking", () => {
+test("hosts with allowUserNetworking protect a VM with user networking", () => {
   const prepare = ({ lab }: Scenario): void => {
     addUserNic(lab);
-    for (const state of pairHosts.map((host) => join(lab.diskDirectory(host), "state"))) {
-      mkdirSync(state, { recursive: true });
-      writeFileSync(join(state, "agent-compatibility-version"), "0.3.0\n");
+    for (const path of pairHosts.map((host) => join(lab.diskDirectory(host), "etc/agent.json"))) {
+      const config = JSON.parse(readFileSync(path, "utf8")) as object;
+      writeFileSync(path, JSON.stringify({ ...config, allowUserNetworking: true }));
     }
   };
   return runWithClients({ mode: "HighAvailability", prepare }, async ({ cluster, guest }) => {

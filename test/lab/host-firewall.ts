@@ -8,5 +8,5 @@ export function addHostFirewall(netns: string, bridge: string): void {
   execFileSync("ip", ["netns", "exec", netns, "nft", table]);
 }
 
-/** Behind that filter, releases before 0.4.0 need this command, or a VM that returns to a host loses its connections. */
+/** Behind that filter, a host without an agent needs this command, or a VM that returns to it loses its connections. */
 export const RELAX_CONNTRACK = "sysctl -qw net.netfilter.nf_conntrack_tcp_be_liberal=1";

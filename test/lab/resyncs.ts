@@ -14,7 +14,7 @@ export type LoggedResync = {
   readonly ram: string;
   /** delta, changes, hashes or full. */
   readonly disks: string;
-  /** The IDs of the disks that were read as a whole. Earlier releases log none. */
+  /** The IDs of the disks that were read as a whole. */
   readonly compared?: readonly string[];
   readonly seconds: number;
   readonly mib: number;

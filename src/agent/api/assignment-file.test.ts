@@ -49,7 +49,7 @@ test.each([
   { when: "the user says so", guest: { mode: "HighAvailability", failover: { detectionTimeoutMs: 300 } }, ms: 300 },
 ])("the other side counts as lost after $ms ms of silence when $when", ({ guest, ms }) => {
   const [parsed] = parseAssignments({ guests: [{ ...baseline, ...guest }] }, "file");
-  expect(parsed && planFailover(parsed)).toEqual({ detectionTimeoutMs: ms });
+  expect(parsed && planFailover(parsed).detectionTimeoutMs).toBe(ms);
 });
 
 test.each<{ when: string; guest?: object; file?: unknown; message: Names }>([

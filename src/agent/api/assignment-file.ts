@@ -182,10 +182,7 @@ const guest = object("a VM", {
     .prefault({})
     .describe("Failure detection."),
   tracker: z
-    .enum(
-      ["auto", "dirtyLog", "userfaultfd", "softDirty", "comparison"],
-      "auto, dirtyLog, userfaultfd, softDirty or comparison",
-    )
+    .enum(["auto", "dirtyLog", "userfaultfd", "comparison"], "auto, dirtyLog, userfaultfd or comparison")
     .default("auto")
     .describe("The method of tracking dirty memory pages."),
   linkCapacity: object("an object with ownMiBPerSecond and peerMiBPerSecond", {

@@ -59,6 +59,7 @@ type StateFile = {
 
 type LocalOrigin = Extract<QemuOrigin, { readonly tag: "local" }>;
 
+const STATE_FILE = "qemu.json";
 const STATE_VERSION = 1;
 /** In the environment of swtpm, in addition to the markers of its QEMU. */
 const TPM_MARKER = "TWINRUN_TPM";
@@ -309,9 +310,7 @@ export class LocalLauncher implements GuestLauncher {
   }
 
   #readState(guest: string): StateFile | undefined {
-    const state = readStateFile(this.#statePath(guest)) as Partial<StateFile> | undefined;
-    // Only the agent writes this file, atomically, so only the version and boot ID need checking.
-    return state?.version === STATE_VERSION && state.bootId === this.#bootId ? (state as StateFile) : undefined;
+    return readState(this.#statePath(guest), this.#bootId);
   }
 
   #forget(guest: string): void {
@@ -321,12 +320,29 @@ export class LocalLauncher implements GuestLauncher {
   }
 
   #statePath(guest: string): string {
-    return this.#pathOf(guest, "qemu.json");
+    return this.#pathOf(guest, STATE_FILE);
   }
 
   #pathOf(guest: string, file: string): string {
     return join(this.#options.runDirectory, guest, file);
   }
+}
+
+function readState(path: string, bootId: string): StateFile | undefined {
+  const state = readStateFile(path) as Partial<StateFile> | undefined;
+  // Only the agent writes this file, atomically, so only the version and boot ID need checking.
+  return state?.version === STATE_VERSION && state.bootId === bootId ? (state as StateFile) : undefined;
+}
+
+type RunningQemu = { readonly guest: string; readonly pid: number; readonly args: readonly string[] };
+
+/** Lists the QEMUs that a launcher would adopt. Unlike the launcher, it kills and removes nothing. */
+export function listRunningQemus(runDirectory: string): readonly RunningQemu[] {
+  const bootId = readBootId();
+  return (existsSync(runDirectory) ? readdirSync(runDirectory) : []).flatMap((guest) => {
+    const state = readState(join(runDirectory, guest, STATE_FILE), bootId);
+    return state !== undefined && isAlive(state) ? [{ guest, pid: state.pid, args: state.qemu.args }] : [];
+  });
 }
 
 function readMarkedGuest({ environment }: MarkedProcess): string {
