@@ -215,7 +215,7 @@ Managed annotations:
       - On a GuestPair. The node maintenance for which this VM needs no further move.
     smoke-test-passed:
       - TIME
-      - On the ConfigMap `twinrun-defaults`. When the smoke test last passed. Until it has, `install` runs it.
+      - On the ServiceAccount `twinrun-operator`. When the smoke test last passed. Until it has, `install` runs it.
     last-restart:
       - TEXT
       - On a ProtectedVM. The last value of `twinrun.dev/restart`, which is ignored if it is set again.

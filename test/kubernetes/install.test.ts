@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
 import { REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
 import { type Json, readObjects, readPath, readText } from "../../src/lib/json-merge.ts";
-import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../src/ui/doctor/core/install-proof.ts";
+import { PROOF_ACCOUNT, PROOF_ANNOTATION } from "../../src/ui/doctor/core/install-proof.ts";
 import { runHelm } from "../chart/chart.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
@@ -276,7 +276,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
 
   test("runs no smoke test once one has passed, also after an upgrade", async () => {
     const metadata = { annotations: { [PROOF_ANNOTATION]: "2027-01-01T00:00:00Z" } };
-    await send("PATCH", `/api/v1/namespaces/twinrun/configmaps/${PROOF_CONFIG_MAP}`, { metadata });
+    await send("PATCH", `/api/v1/namespaces/twinrun/serviceaccounts/${PROOF_ACCOUNT}`, { metadata });
     const { errors } = await install(writeValues("agent: { logLevel: error }"));
     expect(errors).toContain("FitNodes");
     expect(errors).not.toContain("Smoke test");

@@ -57,8 +57,8 @@ metadata:
   annotations:
     {{- toYaml $hook | nindent 4 }}
     helm.sh/hook-weight: "-1"
-    # Helm otherwise reports only that the Job failed.
-    helm.sh/hook-output-log-policy: hook-failed
+    # Helm otherwise reports only that the Job failed, and deletes one that has passed together with its notes.
+    helm.sh/hook-output-log-policy: hook-failed,hook-succeeded
 spec:
   backoffLimit: 0
   activeDeadlineSeconds: 300
@@ -92,4 +92,27 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* The flags that the upgrade's hook and the operator's init container share, as a YAML list. Takes the root. */}}
+{{- define "twinrun.upgradeFlags" -}}
+- --namespace={{ .Namespace }}
+{{- if eq .Values.hook.mode "NetworkBinding" }}
+- --network-binding
+{{- end }}
+{{- if include "twinrun.pairStore" . }}
+{{- $pod := (include (print .Template.BasePath "/quorum/pair.yaml") . | fromYaml).spec.template.spec }}
+{{- $resources := (first $pod.containers).resources | default dict }}
+- --store-cpu={{ ($resources.requests).cpu | default ($resources.limits).cpu | default 0 }}
+{{- end }}
+{{- end -}}
+
+{{/*
+The ConfigMap that new agents and quorum pods wait for, or nothing if Helm can read the cluster. Takes the root.
+
+Rendered manifests may be applied without their hooks. The operator's init container then checks the upgrade, and creates this
+ConfigMap if it passes. Otherwise the earlier operator continues, and would replace its agents as soon as their successors run.
+*/}}
+{{- define "twinrun.rolloutGate" -}}
+{{- if not (lookup "v1" "Namespace" "" "kube-system") -}}twinrun-upgrade-checked{{- end -}}
 {{- end -}}

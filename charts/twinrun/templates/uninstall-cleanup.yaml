@@ -11,7 +11,7 @@ vault's volume.
   "Secret" (list "twinrun-ca" "twinrun-quorum-tls" "twinrun-operator-tls" "twinrun-metrics-tls" "twinrun-vault-tls"
     "twinrun-watchdog-tls" "twinrun-return-tls" "twinrun-restore-key" "twinrun-snapshots-tls"
     "twinrun-etcd-ca" "twinrun-etcd-tls" "twinrun-etcd-client-tls" "twinrun-recovery-credentials")
-  "ConfigMap" (list "twinrun-ca" "twinrun-restore-key")
+  "ConfigMap" (list "twinrun-ca" "twinrun-restore-key" "twinrun-upgrade-checked")
   "PersistentVolumeClaim" (list "data-twinrun-etcd-0-0" "data-twinrun-etcd-1-0" "data-twinrun-etcd-2-0")
   "Lease" (list "twinrun-operator") }}
 {{- $groups := dict "Secret" "" "ConfigMap" "" "PersistentVolumeClaim" "" "Lease" "coordination.k8s.io" }}

@@ -7500,6 +7500,10 @@ rules:
   - apiGroups: [""]
     resources: [nodes, persistentvolumes]
     verbs: [get, list, watch]
+  # For the init container's check of an upgrade.
+  - apiGroups: [""]
+    resources: [resourcequotas]
+    verbs: [list]
   # To know whether a claim can be expanded.
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
@@ -8072,6 +8076,7 @@ spec:
             - { name: pod-logs, mountPath: /var/log/pods, readOnly: true }
             - { name: cgroups, mountPath: /host/cgroup }
             - { name: recovery, mountPath: /etc/twinrun/recovery, readOnly: true }
+            - { name: upgrade-checked, mountPath: /etc/twinrun/upgrade-checked, readOnly: true }
       volumes:
         # State of running VMs, for the next agent. Like the VMs, it does not survive a node reboot.
         - name: run
@@ -8090,6 +8095,9 @@ spec:
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
+        # The operator's init container creates it when nothing prevents the upgrade. Until then, this pod waits.
+        - name: upgrade-checked
+          configMap: { name: twinrun-upgrade-checked }
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -8150,6 +8158,28 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
+      # Replaces Helm's upgrade guard. While it refuses, the earlier release continues to run.
+      initContainers:
+        - name: check-upgrade
+          image: "docker.io/twinrun/twinrun:0.6.0"
+          imagePullPolicy: IfNotPresent
+          args:
+            - src/main/preflight.ts
+            - rollout
+            # The second agents are scheduled by now.
+            - --no-surge
+            - --namespace=twinrun
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 160Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
       containers:
         - name: operator
           image: "docker.io/twinrun/twinrun:0.6.0"
@@ -8352,6 +8382,7 @@ spec:
             - { name: run, mountPath: /run/twinrun }
             - { name: tls, mountPath: /etc/twinrun/tls, readOnly: true }
             - { name: etcd-tls, mountPath: /etc/twinrun/etcd, readOnly: true }
+            - { name: upgrade-checked, mountPath: /etc/twinrun/upgrade-checked, readOnly: true }
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
@@ -8360,6 +8391,9 @@ spec:
           secret: { secretName: twinrun-quorum-tls, defaultMode: 0440 }
         - name: etcd-tls
           secret: { secretName: "twinrun-etcd-client-tls", defaultMode: 0440 }
+        # The operator's init container creates it when nothing prevents the upgrade. Until then, this pod waits.
+        - name: upgrade-checked
+          configMap: { name: twinrun-upgrade-checked }
       affinity:
         nodeAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

@@ -23,13 +23,14 @@ function buildOperator(namespace: string, metadata: Json = {}): ObjectHead {
 
 const servers = [buildServer("node-a"), buildServer("node-b")];
 const fresh: InstallFacts = {
-  ownVersion: "0.4.0-rc.1",
+  ownVersion: "0.6.0-rc.1",
   systemNamespace: "twinrun",
   nodes: [...servers, buildTainted("node-role.kubernetes.io/etcd")],
   kubevirt: buildKubeVirt({ featureGates: ["Sidecar"] }),
   hasDefaultStorageClass: true,
   operators: [],
   release: undefined,
+  schema: { properties: { compatibilityVersion: false } },
 };
 
 const plan = (facts: Partial<InstallFacts>, values: Json = {}, witness?: string) =>
@@ -40,7 +41,8 @@ describe("a new installation", () => {
   test("gets etcd with a witness node", () => {
     expect(plan({})).toEqual({
       tag: "install",
-      values: { compatibilityVersion: "0.4.0", kubevirt: { namespace: "virt" }, quorum: { store: "etcd" } },
+      values: { kubevirt: { namespace: "virt" }, quorum: { store: "etcd" } },
+      dropped: [],
     });
   });
 
@@ -78,8 +80,8 @@ describe("an existing installation", () => {
   const installed = { release, operators: [buildOperator("twinrun")] };
 
   test("retains its values, whatever nodes it has now", () => {
-    expect(plan(installed)).toEqual({ tag: "install", values });
-    expect(plan({ ...installed, nodes: [] })).toEqual({ tag: "install", values });
+    expect(plan(installed)).toEqual({ tag: "install", values, dropped: [] });
+    expect(plan({ ...installed, nodes: [] })).toEqual({ tag: "install", values, dropped: [] });
   });
 
   test("retains an etcd image that the user has chosen", () => {
@@ -101,6 +103,7 @@ describe("an existing installation", () => {
   test("gets the witness of the flag, also with saved values that have another", () => {
     expect(plan(installed, values, "192.0.2.9:7400")).toEqual({
       tag: "install",
+      dropped: [],
       values: { ...values, quorum: { store: "pair", witness: { kind: "quorum", endpoint: "192.0.2.9:7400" } } },
     });
   });
@@ -128,7 +131,7 @@ describe("an existing installation", () => {
   test.each<[Json, Json, boolean]>([
     [server, values.quorum, true],
     [{}, values.quorum, true],
-    [server, { store: "lease", witness: null }, true],
+    [server, { store: "etcd", witness: null }, true],
     [server, bucket, false],
     [{}, server, false],
   ])("loses a vote from %j to %j: %s", (before, quorum, removesVote) => {
@@ -138,11 +141,49 @@ describe("an existing installation", () => {
 
   const byFlux = { labels: { "helm.toolkit.fluxcd.io/name": "twinrun" } };
   test.each<[string, Partial<InstallFacts>, string]>([
-    ["of another release", { ...installed, release: { ...release, version: "0.3.0" } }, "docs/guides/upgrade.md"],
+    ["of a later release", { ...installed, release: { ...release, version: "0.10.0" } }, "use the plugin of 0.10.0"],
     ["in another namespace", { operators: [buildOperator("ft")] }, "--system-namespace ft"],
     ["without Helm", { operators: [buildOperator("twinrun", { annotations: {} })] }, "the tool that installed it"],
     ["by Flux", { release, operators: [buildOperator("twinrun", byFlux)] }, "change it with Flux"],
   ])("%s is left alone", (_what, facts, remedy) => expect(plan(facts)).toEqual(refusal(remedy)));
+});
+
+describe("an upgrade", () => {
+  const upgrade = (values: Json, given: Json = {}, version = "0.5.0") =>
+    plan({ release: { version, isDeployed: true, values }, operators: [buildOperator("twinrun")] }, given);
+
+  test.each(["0.5.0", "0.6.0-rc.0"])(
+    "from %s drops only the installed values that the chart does not know",
+    (version) => {
+      const kept = { quorum: { store: "lease", etcd: { image: { tag: "3.5.37-0" } } } };
+      expect(upgrade({ compatibilityVersion: "0.2.0", ...kept }, {}, version)).toEqual({
+        tag: "install",
+        values: kept,
+        dropped: ["compatibilityVersion"],
+      });
+    },
+  );
+
+  test("leaves an unknown value of the user's file for Helm to refuse", () => {
+    const given = { compatibilityVersion: "0.2.0" };
+    expect(upgrade({}, given)).toMatchObject({ values: given, dropped: [] });
+  });
+
+  test.each<[Json, Json, string | undefined]>([
+    [{ tag: "0.5.0" }, {}, "tag"],
+    [{ tag: "0.5.0" }, { tag: "0.5.0" }, "tag"],
+    [{ tag: "latest" }, {}, "tag"],
+    [{ digest: "sha256:a" }, { digest: "sha256:a" }, "digest"],
+    [{ tag: "latest" }, { tag: "latest" }, undefined],
+    [{ tag: "0.5.0", digest: "sha256:a" }, { tag: null, digest: "sha256:b" }, undefined],
+    [{ tag: "", repository: "a" }, {}, undefined],
+  ])("with the images %j and then %j refuses the pinned %s", (stored, image, field) => {
+    const forAll = (each: Json): Json => ({ image: each, hook: { image: each }, vault: { image: each } });
+    expect(upgrade(forAll(stored), forAll(image))).toMatchObject(
+      field === undefined ? { tag: "install" } : refusal(`image.${field}, hook.image.${field}, vault.image.${field}`),
+    );
+    expect(upgrade(forAll(stored), {}, fresh.ownVersion).tag).toBe("install");
+  });
 });
 
 describe("KubeVirt's feature gate", () => {

@@ -1,5 +1,11 @@
 import { expect, test } from "@jest/globals";
-import { listNodesWithoutSurgeCapacity, readPodRequests, type RequestingPod } from "./surge-capacity.ts";
+import {
+  listNodesWithoutStoreCapacity,
+  listNodesWithoutSurgeCapacity,
+  raiseStoreRequests,
+  readPodRequests,
+  type RequestingPod,
+} from "./surge-capacity.ts";
 
 const required = { cpu: 0.1, memory: 256 * 2 ** 20, pods: 1 };
 const node = { metadata: { name: "node-a" }, status: { allocatable: { cpu: "2", memory: "4Gi", pods: "4" } } };
@@ -45,4 +51,23 @@ test("the CPU that the kubelet reports for an agent with engines counts, as it d
   const busy = { ...agent, status: requesting("600m", "256Mi") };
   expect(listFullNodes(busy, guest("1250m", "1Gi"))).toEqual([]);
   expect(listFullNodes(busy, guest("1301m", "1Gi"))).toEqual(["node-a (cpu)"]);
+});
+
+test("the pair store needs only the CPU that its pod does not have yet", () => {
+  const store = pod({ containers: [requesting("100m", "1Mi")] }, "pair-store");
+  const list = (cpu: number, ...pods: readonly RequestingPod[]) =>
+    listNodesWithoutStoreCapacity([node], pods.map(readPodRequests), cpu);
+  expect(list(0.5, store, guest("1500m", "1Mi"))).toEqual([]);
+  expect(list(0.5, store, guest("1501m", "1Mi"))).toEqual(["node-a"]);
+  expect(list(0.1, store, guest("3", "1Mi"))).toEqual([]);
+  expect(list(0.5, guest("3", "1Mi"))).toEqual([]);
+  expect(list(0.5)).toEqual([]);
+});
+
+test("the second agent must fit beside the pair store's new pod", () => {
+  const pods = [agent, pod({ containers: [requesting("200m", "1Mi")] }, "pair-store"), guest("1300m", "1Mi")];
+  const list = (cpu: number) =>
+    listNodesWithoutSurgeCapacity([node], raiseStoreRequests(pods.map(readPodRequests), cpu), required);
+  expect([list(0.5), list(0.501)]).toEqual([[], ["node-a (cpu)"]]);
+  expect(raiseStoreRequests(pods.map(readPodRequests), 0.1)[1]?.cpu).toBe(0.2);
 });

@@ -1,6 +1,6 @@
 /**
- * Capacity check for running a surge agent next to the current one on each node. Agents have a critical priority, so
- * the scheduler would preempt other pods for them, possibly both sides of a guest.
+ * Capacity checks of an upgrade: for a surge agent next to the current one on each node, and for a pair store that requests more
+ * CPU. Both have a critical priority, so the scheduler would preempt other pods for them, possibly both sides of a guest.
  */
 import { parseQuantity } from "../../../lib/quantity.ts";
 
@@ -64,14 +64,42 @@ export function listNodesWithoutSurgeCapacity(
   const byNode = Map.groupBy(pods, ({ node }) => node);
   return nodes.flatMap(({ metadata: { name }, status }) => {
     const nodePods = byNode.get(name) ?? [];
-    const agent = nodePods.find(({ component }) => component === "agent");
-    // The pod that runs this check exits first, as does a second agent that an earlier upgrade has left.
-    const remaining = nodePods.filter((pod) => pod === agent || !["agent", "upgrade"].includes(pod.component ?? ""));
-    const insufficient = RESOURCES.filter((resource) => {
-      const needed = remaining.reduce((sum, pod) => sum + pod[resource], requested[resource]);
-      // In thousandths, as Kubernetes counts: sums of tenths of a core are not exact.
-      return Math.round((needed - readAmount(status?.allocatable, resource)) * 1_000) > 0;
-    });
-    return agent === undefined || insufficient.length === 0 ? [] : [`${name} (${insufficient.join(", ")})`];
+    const insufficient = RESOURCES.filter((resource) => exceedsNode(status, nodePods, resource, requested[resource]));
+    const hasAgent = nodePods.some(({ component }) => component === "agent");
+    return hasAgent && insufficient.length > 0 ? [`${name} (${insufficient.join(", ")})`] : [];
   });
+}
+
+/** The pods as they are once each pod of the pair store requests at least `cpu`. */
+export const raiseStoreRequests = (pods: readonly PodRequests[], cpu: number): readonly PodRequests[] =>
+  pods.map((pod) => (pod.component === "pair-store" && pod.cpu < cpu ? { ...pod, cpu } : pod));
+
+/** Lists the nodes whose pod of the pair store requests less than `cpu`, and cannot get that much. */
+export function listNodesWithoutStoreCapacity(
+  nodes: readonly AllocatableNode[],
+  pods: readonly PodRequests[],
+  cpu: number,
+): readonly string[] {
+  const byNode = Map.groupBy(pods, ({ node }) => node);
+  return nodes.flatMap(({ metadata: { name }, status }) => {
+    const nodePods = byNode.get(name) ?? [];
+    const store = nodePods.find(({ component }) => component === "pair-store");
+    return store !== undefined && store.cpu < cpu && exceedsNode(status, nodePods, "cpu", cpu - store.cpu)
+      ? [name]
+      : [];
+  });
+}
+
+function exceedsNode(
+  status: AllocatableNode["status"],
+  pods: readonly PodRequests[],
+  resource: Resource,
+  added: number,
+): boolean {
+  const agent = pods.find(({ component }) => component === "agent");
+  // The pod that runs this check exits first, as does a second agent that an earlier upgrade has left.
+  const remaining = pods.filter((pod) => pod === agent || !["agent", "upgrade"].includes(pod.component ?? ""));
+  const needed = remaining.reduce((sum, pod) => sum + pod[resource], added);
+  // In thousandths, as Kubernetes counts: sums of tenths of a core are not exact.
+  return Math.round((needed - readAmount(status?.allocatable, resource)) * 1_000) > 0;
 }

@@ -13,7 +13,7 @@ import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers, formatBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { type Json, readObject, readText } from "../../../lib/json-merge.ts";
-import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../doctor/core/install-proof.ts";
+import { PROOF_ACCOUNT, PROOF_ANNOTATION } from "../../doctor/core/install-proof.ts";
 import type { Finding } from "../../doctor/core/findings.ts";
 import { encodeSmokeTestVm } from "../../doctor/core/smoke-test-vm.ts";
 import { run } from "../run.ts";
@@ -43,7 +43,7 @@ beforeEach(() => {
   api.clear();
   api.put(...buildSampleCluster({ nowMs: Date.now() }));
   const containers = [{ name: "operator", args: ["--hook-mode=Sidecar", "--hook-image=hook:1"] }];
-  api.put({ apiVersion: "v1", kind: "ConfigMap", metadata: { namespace: "twinrun", name: PROOF_CONFIG_MAP } });
+  api.put({ apiVersion: "v1", kind: "ServiceAccount", metadata: { namespace: "twinrun", name: PROOF_ACCOUNT } });
   changeSample(api, "Deployment", "twinrun-operator", { spec: { template: { spec: { containers } } } });
 });
 afterEach(() => {
@@ -132,7 +132,7 @@ test("the smoke test passes step by step, and deletes its VM", async () => {
 
 test("the smoke test passes for a user who may not record that", async () => {
   fakeCluster();
-  api.forbidden.add("configmaps");
+  api.forbidden.add("serviceaccounts");
   expect([(await doctor(SMOKE_TEST)).status, isProven()]).toEqual([0, false]);
 });
 

@@ -1,14 +1,19 @@
 /** The Helm commands of `install`, on the chart that comes with the plugin. */
 import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parse } from "yaml";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { isJson, type Json, readObject } from "../../../lib/json-merge.ts";
 import { HELM_RELEASE, type InstalledRelease } from "../../core/install-plan.ts";
+import { redactText } from "../../doctor/redaction.ts";
 import type { Session } from "../shell/session.ts";
 
 const CHART = fileURLToPath(new URL("../../../../charts/twinrun", import.meta.url));
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
+
+export const readChartSchema = (): Json => JSON.parse(readFileSync(join(CHART, "values.schema.json"), "utf8")) as Json;
 
 /** Values go through standard input, because they may have secrets. */
 function runHelm(
@@ -34,7 +39,9 @@ function runHelm(
       } else if (error.code === "ENOENT") {
         reject(new CliFailure("Failed", "helm is not on the PATH: run the bundle's load.sh, or see https://helm.sh"));
       } else {
-        reject(new CliFailure("Failed", `helm ${args[0] ?? ""} failed: ${stderr.trim() || error.message}`));
+        // Helm quotes a value that it refuses.
+        const reason = redactText(stderr.trim() || error.message);
+        reject(new CliFailure("Failed", `helm ${args[0] ?? ""} failed: ${reason}`));
       }
     });
     // The option `signal` would close Helm's output. Helm could die of that before it marks the release as failed, and a pending

@@ -1,15 +1,18 @@
-/** The waits of `install`: for Helm's hook, for the workloads and for the pair store. */
+/** The waits of `install`: for Helm's hook, for the workloads, for the agents of an upgrade and for the pair store. */
 import type { PodView, Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
+import { CliFailure } from "../../../lib/cli-failure.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { kindOf } from "../../../platform/kube/kube-object.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { checkPairStore } from "../../doctor/core/pair-store-checks.ts";
 import { countDesiredPods, isObserved, isWorkloadPod } from "../../doctor/core/pod-problems.ts";
+import { readPodRelease } from "../../doctor/core/upgrade-refusals.ts";
 import type { PodScope } from "../../doctor/pod-facts.ts";
 import { readPairStoreState } from "../../doctor/quorum-facts.ts";
 import { TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";
+import { listOwnPods } from "../../doctor/upgrade-guard.ts";
 import { readWaitTimeoutMs, waitUntil } from "../shell/follow.ts";
 import { PodWatch } from "../shell/pod-watch.ts";
 import { kinds, listObjects, type Session, tryLookup } from "../shell/session.ts";
@@ -52,8 +55,21 @@ export async function applyChartAndWatchHook(session: Session, values: Json): Pr
   if (hook.status === "rejected") {
     throw hook.reason;
   }
+  const refusal = findRefusal(await readHook(session, earlier));
+  if (refusal !== undefined) {
+    throw refuseUpgrade(refusal);
+  }
   await watch.printProblems();
   throw helm.reason;
+}
+
+export const refuseUpgrade = (refusals: readonly string[]): CliFailure =>
+  new CliFailure("Refused", ["the upgrade is refused, and nothing has changed:", ...refusals].join("\n- "));
+
+/** The findings of a guard that has failed, from its termination message. An older Helm does not print its log. */
+function findRefusal({ pods }: PodScope): readonly string[] | undefined {
+  const message = pods[0]?.status?.containerStatuses?.[0]?.state?.terminated?.message;
+  return message?.match(/(?<=^WRONG: ).*/gm) ?? undefined;
 }
 
 /** A Deployment's `replicas` includes the pods that a rollout has added. */
@@ -93,6 +109,32 @@ export async function waitForWorkloads(session: Session, hasVms: boolean): Promi
   };
   const timeoutHint = `see kubectl get pods --namespace ${namespace}, and repeat the command`;
   await watch.explain(waitUntil(session, { timeoutHint, poll }));
+}
+
+/** Agents that an upgrade has yet to replace. */
+export async function countEarlierAgents(session: Session): Promise<number> {
+  const pods = await listOwnPods(session, session.systemNamespace);
+  return pods.filter((pod) => componentOf(pod) === "agent" && readPodRelease(pod) !== session.ownVersion).length;
+}
+
+/** The operator replaces one agent at a time, and waits for the VMs' resyncs in between. So the timeout is for each agent. */
+export async function waitForAgents(session: Session): Promise<void> {
+  const timeoutHint =
+    "the upgrade continues in the cluster. The operator's log has the cause after `outdated agents wait until`. " +
+    "Repeat the command to wait again";
+  let left = await countEarlierAgents(session);
+  const waitForNext = (before: number): Promise<string> =>
+    waitUntil(session, {
+      timeoutHint,
+      poll: async () => {
+        left = await countEarlierAgents(session);
+        const message = `replacing the agents, one at a time: ${left} left`;
+        return { tag: left < before ? "done" : "waiting", message };
+      },
+    });
+  while (left > 0) {
+    await waitForNext(left);
+  }
 }
 
 /** A witness that has just joined is in use after a minute. */

@@ -1,4 +1,4 @@
-/** `install`: reads the cluster, prints the planned values, installs the chart with Helm, and runs doctor and the smoke test. */
+/** `install`: reads the cluster, prints the planned values, installs or upgrades the chart with Helm, and checks the result. */
 import { existsSync } from "node:fs";
 import { REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
 import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
@@ -6,9 +6,9 @@ import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
-import { isJson, isSameJson, type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
+import { isJson, isSameJson, type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
-import { kindOf, type KubeObject } from "../../../platform/kube/kube-object.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { parseYamlDocuments } from "../../../platform/kube/yaml-documents.ts";
 import { readConfigText } from "../../../platform/linux/config-text.ts";
@@ -22,14 +22,24 @@ import {
   mergeValues,
   planInstall,
 } from "../../core/install-plan.ts";
-import { formatProofResult, hasUserVms, planProof, PROOF_CONFIG_MAP } from "../../doctor/core/install-proof.ts";
+import { listSecretValues, omitValues } from "../../core/install-values.ts";
+import { formatProofResult, hasUserVms, planProof, PROOF_ACCOUNT } from "../../doctor/core/install-proof.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import { isDefaultStorageClass } from "../../doctor/core/guest-checks.ts";
 import { readClusterFacts, TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";
+import { redactText } from "../../doctor/redaction.ts";
+import { evaluateUpgrade } from "../../doctor/upgrade-guard.ts";
 import { confirm } from "../shell/confirm.ts";
 import { findObject, kinds, listObjects, type Session, type Command, tryLookup } from "../shell/session.ts";
-import { applyChartAndWatchHook, waitForPairing, waitForWorkloads } from "./install-wait.ts";
-import { readInstalledRelease, renderAgentPod } from "./install-helm.ts";
+import {
+  applyChartAndWatchHook,
+  countEarlierAgents,
+  refuseUpgrade,
+  waitForAgents,
+  waitForPairing,
+  waitForWorkloads,
+} from "./install-wait.ts";
+import { readChartSchema, readInstalledRelease, renderAgentPod } from "./install-helm.ts";
 import { readNodeAddresses } from "./install-probe.ts";
 import { runDoctor } from "./doctor.ts";
 import { pickFlags, SHARED_FLAGS } from "../shell/command.ts";
@@ -50,16 +60,23 @@ const FLAGS = {
     help: "use the pair store on two nodes, with this witness server; none risks split brain",
   },
   "dry-run": { help: "only run the checks, and print the values" },
-  yes: { ...SHARED_FLAGS.yes, help: "enable a missing feature gate of KubeVirt, or change the quorum, without asking" },
+  yes: {
+    ...SHARED_FLAGS.yes,
+    help: "enable a feature gate of KubeVirt, change the quorum, or drop unknown values, without asking",
+  },
   ...pickFlags("timeout"),
 } as const;
 
 export const INSTALL_COMMAND: Command = {
-  summary: "install Twinrun with values that suit the cluster",
+  summary: "install Twinrun with values that suit the cluster, or upgrade it",
   usage: "",
   arguments: { min: 0, max: 0 },
   flags: FLAGS,
-  waits: { isDefault: true, until: "the pods are ready, or a step of the smoke test is done", timeoutMs: 600_000 },
+  waits: {
+    isDefault: true,
+    until: "the pods are ready, one more agent is upgraded, or a step of the smoke test is done",
+    timeoutMs: 600_000,
+  },
   details: [
     "Installs the chart that comes with this plugin, and runs doctor. It needs Helm and administrator access. The values go " +
       "to standard output, so that you can keep them in Git, and everything else to standard error.",
@@ -71,10 +88,13 @@ export const INSTALL_COMMAND: Command = {
       "Nodes that are annotated with links retain them.",
     "The command asks before it enables a feature gate of KubeVirt, and before it replaces or removes the installed " +
       "witness or store. --witness overrides --values. If you repeat the command, the installed values and links are " +
-      "retained. It does not upgrade another release.",
+      "retained. Installed values that look secret are not printed.",
+    "Over an earlier release, the command upgrades. It lists the installed values that the chart no longer knows, and asks before " +
+      "it drops them. If the installation uses something that this release lacks, it changes nothing and names the step to " +
+      "take first; --dry-run shows that too. With protected VMs it ends when all agents are replaced, and does not run doctor.",
   ],
   examples: [
-    { line: "install > values.yaml", summary: "install, and keep the values" },
+    { line: "install > values.yaml", summary: "install or upgrade, and keep the values" },
     { line: "install --witness 192.0.2.9:7400", summary: "on two nodes, with a witness outside the cluster" },
   ],
   run: runInstall,
@@ -96,11 +116,13 @@ async function runInstall(session: Session<typeof FLAGS>): Promise<number> {
   if (plan.tag === "refused") {
     throw new CliFailure("Refused", plan.message);
   }
+  await checkUpgrade(session, facts, plan.values);
   const links = await chooseLinks(session, facts, plan.values, request.subnets);
   terminal.print([
     ...[...links].map(([node, value]) => `# kubectl annotate node ${node} ${REPLICATION_LINKS_ANNOTATION}=${value}`),
-    encodeOutput(plan.values, "yaml"),
+    ...formatValues(plan.values, request.values),
   ]);
+  await confirmDroppedValues(session, plan);
   await confirmQuorumChange(session, plan);
   if (invocation.switches.has("dry-run")) {
     if (plan.gate !== undefined) {
@@ -110,15 +132,71 @@ async function runInstall(session: Session<typeof FLAGS>): Promise<number> {
   }
   await enableGate(session, facts.kubevirt, plan.gate);
   await install(session, facts, plan, links);
-  return verifyInstallation(session, facts.release?.values, plan.values);
+  return verifyInstallation(session, facts, plan.values);
 }
 
-async function verifyInstallation(session: Session, installed: Json | undefined, values: Json): Promise<number> {
+const isUpgrade = ({ release, ownVersion }: Facts): boolean => release !== undefined && release.version !== ownVersion;
+
+/** Runs the guard's rules and the chart's validation before any question, so that nobody confirms what is then refused. */
+async function checkUpgrade(session: Session, facts: Facts, values: Json): Promise<void> {
+  if (!isUpgrade(facts)) {
+    return;
+  }
+  const usesBinding = readText(values, "hook", "mode") === "NetworkBinding";
+  const { refusals, notices } = await evaluateUpgrade(session, { namespace: facts.systemNamespace, usesBinding });
+  if (refusals.length > 0) {
+    throw refuseUpgrade(refusals);
+  }
+  await renderAgentPod(session, values, facts.kubernetesVersion);
+  await assertSameImages(session, facts);
+  notices.forEach((notice) => session.terminal.log(`Warning: ${notice}`));
+}
+
+/** The output may go to a log or to Git. The user's own files may be there already, but the release's stored values are not. */
+function formatValues(values: Json, given: Json): readonly string[] {
+  const secrets = listSecretValues(values, (text) => redactText(text) !== text).filter(
+    (path) => readPath(given, ...path) === undefined,
+  );
+  return [
+    ...secrets.map((path) => `# ${path.join(".")} stays installed, but is not shown, because it may have a secret`),
+    encodeOutput(omitValues(values, secrets), "yaml"),
+  ];
+}
+
+async function confirmDroppedValues(session: Session, { dropped }: InstallPlan): Promise<void> {
+  if (dropped.length === 0) {
+    return;
+  }
+  const explains = [
+    `Twinrun ${session.ownVersion} does not know these installed values, so the upgrade drops them:`,
+    ...dropped.map((value) => `  ${value}`),
+    "CHANGELOG.md says what applies instead.",
+  ];
+  if (session.invocation.switches.has("dry-run")) {
+    explains.forEach((line) => session.terminal.log(line));
+  } else {
+    await confirm(session, { explains, asks: "Drop them, and upgrade?" });
+  }
+}
+
+async function verifyInstallation(session: Session, facts: Facts, values: Json): Promise<number> {
   const { terminal, systemNamespace: namespace } = session;
+  const installed = facts.release?.values;
   const listVms = (): Promise<readonly KubeObject[]> => listObjects(session, kinds.protectedVm);
   // The CRDs of a new installation may not be served yet.
-  await waitForWorkloads(session, hasUserVms(valueOr(await tryLookup(listVms()), [])));
-  const record = await findObject(session, { kind: kindOf("v1", "ConfigMap"), namespace, name: PROOF_CONFIG_MAP });
+  const hasVms = hasUserVms(valueOr(await tryLookup(listVms()), []));
+  await waitForWorkloads(session, hasVms);
+  if (hasVms && (isUpgrade(facts) || (await countEarlierAgents(session)) > 0)) {
+    await waitForAgents(session);
+    await waitForWorkloads(session, hasVms);
+    // Doctor would report the VMs that the renewal is resyncing.
+    terminal.log(
+      `Twinrun is upgraded to ${session.ownVersion}. The operator now renews the running VMs, one at a time.`,
+    );
+    terminal.log("When kubectl twinrun status -A shows them all as Protected, run kubectl twinrun doctor.");
+    return 0;
+  }
+  const record = await findObject(session, { kind: kinds.serviceAccount, namespace, name: PROOF_ACCOUNT });
   const { runsSmokeTest, pendingCheck, notices } = planProof({ record, vms: await listVms(), installed, values });
   if (runsSmokeTest && readText(values, "quorum", "store") === "pair") {
     await waitForPairing(session);
@@ -192,6 +270,7 @@ async function readFacts(session: Session): Promise<Facts> {
     nodes,
     kubevirt,
     release,
+    schema: readChartSchema(),
     kubernetesVersion: valueOr(cluster.kubernetesVersion, ""),
     hasDefaultStorageClass: valueOr(cluster.storageClasses, []).some(isDefaultStorageClass),
     hasNamespace: (await findObject(session, { kind: kinds.namespace, name: systemNamespace })) !== undefined,
@@ -272,7 +351,9 @@ async function install(session: Session, facts: Facts, { values }: InstallPlan, 
     terminal.log(`Twinrun ${ownVersion} is already installed with these values.`);
     return;
   }
-  await assertSameImages(session, facts);
+  if (!isUpgrade(facts)) {
+    await assertSameImages(session, facts);
+  }
   if (!facts.hasNamespace) {
     const metadata = { name: systemNamespace, labels: { "pod-security.kubernetes.io/enforce": "privileged" } };
     await cluster.create<KubeObject>({ apiVersion: "v1", kind: "Namespace", metadata }, call);
@@ -287,7 +368,8 @@ async function install(session: Session, facts: Facts, { values }: InstallPlan, 
 }
 
 /** The charts of a bundle and of each registry have their own default images, which no value of the release records. */
-async function assertSameImages(session: Session, { release, operators, kubernetesVersion }: Facts): Promise<void> {
+async function assertSameImages(session: Session, facts: Facts): Promise<void> {
+  const { release, operators, kubernetesVersion } = facts;
   const readImage = (pod: Json): string | undefined => readText(readObjects(pod, "containers")[0], "image");
   const installed = readImage(readObject(operators[0], "spec", "template", "spec"));
   if (release === undefined || installed === undefined) {
@@ -295,8 +377,10 @@ async function assertSameImages(session: Session, { release, operators, kubernet
   }
   const { global, image } = release.values;
   const own = readImage(await renderAgentPod(session, { global, image }, kubernetesVersion));
-  if (own !== installed) {
-    const remedy = "use the plugin or the chart that Twinrun was installed from";
+  // An upgrade changes the tag or digest, but not where the nodes get the image.
+  const identify = (name = ""): string => (isUpgrade(facts) ? name.replace(/(:[^/@]*)?(@.*)?$/, "") : name);
+  if (identify(own) !== identify(installed)) {
+    const remedy = "use a plugin from the bundle or registry that Twinrun was installed from";
     throw new CliFailure(
       "Refused",
       `this plugin's chart would replace the image ${installed} with ${own ?? ""}: ${remedy}`,

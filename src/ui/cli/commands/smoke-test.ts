@@ -6,7 +6,7 @@ import { Failure, messageOf } from "../../../lib/failure.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { kindOf } from "../../../platform/kube/kube-object.ts";
-import { PROOF_ANNOTATION, PROOF_CONFIG_MAP } from "../../doctor/core/install-proof.ts";
+import { PROOF_ACCOUNT, PROOF_ANNOTATION } from "../../doctor/core/install-proof.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
 import type { ClusterFacts } from "../../doctor/core/facts.ts";
 import { failure, type Finding, type FindingGroup, hasFailure, ok, formatFinding } from "../../doctor/core/findings.ts";
@@ -95,7 +95,7 @@ export async function runSmokeTest(
 
 /** A tenant may not write the record. Without it, the next `install` repeats the test. */
 async function recordProof({ cluster, call, systemNamespace: namespace }: Session): Promise<void> {
-  const ref = { kind: kindOf("v1", "ConfigMap"), namespace, name: PROOF_CONFIG_MAP };
+  const ref = { kind: kindOf("v1", "ServiceAccount"), namespace, name: PROOF_ACCOUNT };
   const metadata = { annotations: { [PROOF_ANNOTATION]: new Date().toISOString() } };
   await tryLookup(cluster.patch(ref, { metadata }, { ...call, fieldManager: CLI_FIELD_MANAGER }));
 }

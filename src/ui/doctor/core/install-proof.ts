@@ -1,12 +1,12 @@
 /**
- * When `install` ends with the smoke test. An installation is proven once that test has passed, which is recorded on an object
- * of the chart: an upgrade retains the record, and an uninstallation deletes it.
+ * When `install` ends with the smoke test. An installation is proven once that test has passed, which is recorded on the
+ * operator's ServiceAccount: an upgrade retains the record, an uninstallation deletes it, and a change of it restarts no pod.
  */
 import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { isSameJson, type Json, readPath, readText } from "../../../lib/json-merge.ts";
 import { SMOKE_TEST_LABEL } from "./smoke-test-vm.ts";
 
-export const PROOF_CONFIG_MAP = "twinrun-defaults";
+export const PROOF_ACCOUNT = "twinrun-operator";
 export const PROOF_ANNOTATION = "twinrun.dev/smoke-test-passed";
 
 export type ProofFacts = {

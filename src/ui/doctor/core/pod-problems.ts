@@ -169,7 +169,7 @@ const PROGRESS_REASONS = ["SuccessfulAttachVolume", "Pulling", "Pulled", "Create
 
 /** The operator creates these objects. If it does not start, that is the error. */
 const AWAITS_OPERATOR =
-  /"twinrun-((etcd|etcd-client|quorum|vault|watchdog)-tls|vault-key|restore-key|pair-store)" not found|key: servers[.]json/;
+  /"twinrun-((etcd|etcd-client|quorum|vault|watchdog)-tls|vault-key|restore-key|pair-store|upgrade-checked)" not found|key: servers[.]json/;
 
 /** The kubelet reports volumes and sandboxes only in events, which remain after a later attempt has succeeded. */
 function findSetupCause(events: readonly KubeEvent[]): Cause {
