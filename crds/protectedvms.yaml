@@ -679,8 +679,7 @@ spec:
                       description: "The maximum throttling of a VM that dirties memory faster than it can be replicated,
                         in percent of its run time. If that is not enough, the VM continues
                         unprotected, and the reason of the condition InSync is NotConverging.
-                        Default: no limit while the VM is protected, 95 during a resync, and 50 with
-                        the installation's setting limitSlowdown."
+                        Default: no limit while the VM is protected, and 95 during a resync."
                       type: integer
                       minimum: 0
                       maximum: 95
@@ -700,8 +699,7 @@ spec:
                       description: "If true, clients see nothing until the standby has received all earlier disk writes
                         and has made the flushed ones durable. Writes then do not wait for the
                         standby, and after a blackout either host boots the VM. A change briefly
-                        interrupts the protection. Default: the chart's `guests.durableCommits`;
-                        false on standalone hosts."
+                        interrupts the protection. Default: true."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
@@ -1491,8 +1489,7 @@ spec:
                         required:
                           - state
                           - volumes
-                        description: What the replica's volumes contain; absent while that is unknown, as with agents of
-                          earlier releases.
+                        description: What the replica's volumes contain; absent while that is unknown.
                     required:
                       - node
                   x-kubernetes-list-type: map

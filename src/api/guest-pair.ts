@@ -261,10 +261,12 @@ const statusSide = struct({
     "The handling of the VM's outgoing packets. Open: sent immediately. Held: buffered until the standby acknowledges. " +
       "Closed: dropped. Leased: sent immediately while a periodically renewed lease is valid.",
   ),
-  // Never add a value: agents and operators of earlier releases reject a whole GuestPair for one that they do not know.
-  tracker: oneOf(["userfaultfd", "softDirty", "comparison", "none"]).describe(
-    "The dirty-page tracker, for clients of earlier releases: none also stands for dirtyLog. Use tracking.method.",
-  ),
+  // Never add a value: 0.5.0 rejects a whole GuestPair for one that it does not know.
+  tracker: oneOf(["userfaultfd", "softDirty", "comparison", "none"])
+    .optional()
+    .describe(
+      "The dirty-page tracker, which release 0.5.0 requires: none also stands for dirtyLog. Use tracking.method.",
+    ),
   tracking: struct({
     method: text(64).describe("The tracker in use: dirtyLog, userfaultfd, softDirty, comparison or none."),
     passedOver: atomicList(text(1_024), { max: 8 })
@@ -382,11 +384,11 @@ const statusSide = struct({
   checksTrials: z
     .boolean("true or false")
     .optional()
-    .describe("Whether the agent checks trial VMIs; absent for agents of earlier releases."),
+    .describe("Always true. Release 0.5.0 starts no trial VMI without it."),
   checksVolumes: z
     .boolean("true or false")
     .optional()
-    .describe("Whether the agent can check the volumes of a stopped VM; absent for agents of earlier releases."),
+    .describe("Whether the agent can check the volumes of a stopped VM; absent only in a report from before 0.3.0."),
   trial: struct({
     pod: text(64).describe("The uid of the trial VMI's pod."),
     outcome: oneOf(["fits", "differs", "unknown"]).describe("Whether its QEMU could take over the VM."),

@@ -11,7 +11,7 @@ const quorumMember = z.object({
 });
 
 const quorumReport = z.object({
-  /** An operator of an earlier release leaves the annotation in place, so it counts only for this holder of the Lease. */
+  /** The annotation outlasts the operator that wrote it, so it counts only for this holder of the Lease. */
   holder: z.string(),
   members: z.array(quorumMember),
   pairStore: z.object({ reason: z.string(), message: z.string() }).optional(),

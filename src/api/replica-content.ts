@@ -72,6 +72,6 @@ export const replicaContent = struct({
     }),
     { max: 66 },
   ).describe("The replica's persistent, writable volumes."),
-}).describe("What the replica's volumes contain; absent while that is unknown, as with agents of earlier releases.");
+}).describe("What the replica's volumes contain; absent while that is unknown.");
 
 export type ReplicaContent = z.output<typeof replicaContent>;

@@ -11,7 +11,7 @@ export const RESTART_ON_RELEASE_ANNOTATION = "twinrun.dev/restart-on-release";
 /** "true" lifts the chart's deletion protection from the labelled object. It skips none of the operator's checks. */
 export const ALLOW_DELETE_LABEL = "twinrun.dev/allow-delete";
 
-/** Clients wait for this before they delete, because an operator of an earlier release would ignore the annotation. */
+/** Clients wait for this before they delete, because it shows that the operator has read the annotation. */
 export const convertsTo = objectName().describe(
   `The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted. Present only with the annotation ${CONVERT_ANNOTATION}.`,
 );

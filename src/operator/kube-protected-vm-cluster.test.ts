@@ -13,7 +13,6 @@ const ALIVE = { host: "192.0.2.2", port: 7400 };
 async function deleteRecord(quorum: SplitSitePair["spec"]["quorum"]): Promise<readonly string[]> {
   const requested: string[] = [];
   const quorumRecords: KubeClusterOptions["quorumRecords"] = {
-    isInLeases: false,
     remove: (_guest, [replica] = []) => {
       requested.push(replica?.host ?? "");
       const failure = new QuorumFailure({ code: "QuorumUnreachable", endpoints: [LOST.host] }, "it does not answer");

@@ -10,11 +10,9 @@ describe("the operator's flags", () => {
     expect(parseOperatorFlags(baseline)).toEqual({
       settings: {
         namespace: "twinrun",
-        guestsNamespace: "twinrun-guests",
-        movesReplicas: true,
         hookImage: "twinrun:1",
         hookMode: "Sidecar",
-        allowedSidecarImages: [],
+        cdImage: "twinrun:1",
         maxReplicasPerNode: 100,
         ports: { low: 7_100, high: 8_099 },
         renewsLaunchers: true,
@@ -63,7 +61,6 @@ describe("the operator's flags", () => {
     { args: [...baseline, "--metrics=9443"], message: "HOST:PORT" },
     { args: [...baseline, "--quorum=q"], message: "HOST:PORT" },
     { args: [...baseline, "--cert=c"], message: "--key" },
-    { args: [...baseline, "--guests-namespace=twinrun"], message: [] },
     { args: [...baseline, "--what"], message: "--what" },
   ])("$args is refused", ({ args, message }) => {
     expect(() => parseOperatorFlags(args)).toThrow(FlagFailure);

@@ -21,7 +21,10 @@ import { present } from "../../src/lib/assert.ts";
 import { encodeRestoreKey } from "../../src/recovery/client/grant-signature.ts";
 import { isSameJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { ensureCaDirectory, issueCertificate } from "../../src/platform/net/pki.ts";
-import { leaseNameOf } from "../../src/replication/quorum/lease-store.ts";
+import { TlsCredentials } from "../../src/platform/net/tls.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import { FileStore } from "../../src/replication/quorum/file-store.ts";
+import { QuorumServer } from "../../src/replication/quorum/quorum-server.ts";
 import { findFreePort } from "../fixtures/free-port.ts";
 import { addNode } from "../fixtures/cluster/cluster-node.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
@@ -56,22 +59,27 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   let operator: ChildProcess | undefined;
   let output = "";
   let startsCount = 0;
+  let quorumPort: number;
+  let records: FileStore;
+  const opened = new AsyncDisposableStack();
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
     plane = await startControlPlane();
     cluster = Cluster.fromKubeconfig(plane.kubeconfigPath);
     await installKinds();
-    await Promise.all(["twinrun", "twinrun-guests", "shop"].map(addNamespace));
+    await Promise.all(["twinrun", "shop"].map(addNamespace));
     const nodes = [
       { name: "node-a", address: "10.1.0.1" },
       { name: "node-b", address: "10.1.0.2" },
     ];
     await Promise.all(nodes.map((node) => addNode(cluster, { ...node, memory: "8Gi", namespace: "twinrun" })));
+    await startQuorum();
   }, startMsMax);
 
   afterAll(async () => {
     await stopOperator();
+    await opened.disposeAsync();
     (cluster as Cluster | undefined)?.close();
     await (plane as ControlPlane | undefined)?.stop();
     rmSync(directory, { recursive: true });
@@ -98,6 +106,34 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     }
   }
 
+  /** No deletion ends without a quorum. The operator issues its certificate. */
+  async function startQuorum(): Promise<void> {
+    quorumPort = await findFreePort();
+    startOperator();
+    const secret = (await waitFor(secrets, "twinrun", "twinrun-quorum-tls")) as SecretObject;
+    await stopOperator();
+    const store = (name: string): string => {
+      writeFileSync(join(directory, name), readSecretText(secret, name));
+      return join(directory, name);
+    };
+    const credentials = await TlsCredentials.open({
+      certPath: store("tls.crt"),
+      keyPath: store("tls.key"),
+      caPath: store("ca.crt"),
+    });
+    opened.defer(() => credentials.close());
+    records = await FileStore.open(join(directory, "records"));
+    opened.defer(() => records.close());
+    const server = await QuorumServer.open({
+      hosts: ["127.0.0.1"],
+      port: quorumPort,
+      credentials,
+      store: records,
+      log: silentLog,
+    });
+    opened.defer(() => server.close());
+  }
+
   async function addNamespace(name: string): Promise<void> {
     await cluster.create({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
     await cluster.create({ apiVersion: "v1", kind: "ServiceAccount", metadata: { name: "default", namespace: name } });
@@ -109,7 +145,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       ...["--disable-warning=ExperimentalWarning", join(root, "src/main/operator.ts")],
       ...["--namespace=twinrun", `--identity=operator-${startsCount}`, "--hook-image=twinrun/hook:test"],
       ...[`--kubeconfig=${plane.kubeconfigPath}`, "--health=127.0.0.1:7197", "--metrics=127.0.0.1:7198"],
-      "--streams=127.0.0.1:7196",
+      ...["--streams=127.0.0.1:7196", `--quorum=127.0.0.1:${quorumPort}`],
     ];
     const child = spawn(process.execPath, args, {
       env: { ...process.env, TMPDIR: directory, ...environment },
@@ -480,11 +516,20 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
         expect.arrayContaining(["Placed", "Protected", "SwitchedOver"]),
       );
 
-      const record = { kind: leases, namespace: "twinrun", name: leaseNameOf(guest.guest) };
-      await cluster.create({ ...record.kind, metadata: { name: record.name, namespace: record.namespace } });
+      const record = {
+        guest: guest.guest,
+        version: 1,
+        term: 1,
+        owner: "node-a",
+        peer: "node-b",
+        epoch: 0,
+        lastRequestId: "1",
+      };
+      await records.compareAndSet(guest.guest, undefined, { ...record, peerState: "Stale" });
+      expect(await records.read(guest.guest)).toBeDefined();
       await cluster.remove(ref);
       await expectGone("web", guest.guest);
-      expect(await cluster.read(record)).toBeUndefined();
+      expect(await records.read(guest.guest)).toBeUndefined();
       expect(await stopOperator()).toBe(0);
     },
     startMsMax,
@@ -762,8 +807,6 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await stopOperator();
       await lives;
       expect(deaths).toBeGreaterThanOrEqual(8);
-      const { items } = await cluster.list(secrets, { labelSelector: "twinrun.dev/guest" });
-      expect(items).toEqual([]);
     },
     startMsMax,
   );

@@ -65,6 +65,8 @@ type Record = {
   syncSeconds: number;
   /** The mode of the current session with the standby. */
   mode: GuestPair["spec"]["mode"];
+  /** A session has this setting from its start. */
+  isDurable?: boolean;
   /** Time spent copying memory after a change to FaultTolerant. */
   raisedSeconds: number;
   /** Time spent copying memory for a switchover. */
@@ -169,8 +171,6 @@ export class SimulatedAgents {
   readonly unreachableQuorums = new Set<string>();
   hasQuorum = true;
   stopsCleanly = true;
-  /** False for engines of release 0.4.0. */
-  reportsStandbyCheck = true;
   /** See EngineEnvironment. */
   engines: "earlier" | "current" = "current";
   /** Nodes whose reports do not reach the API server. */
@@ -524,7 +524,7 @@ export class SimulatedAgents {
     }
     const before = side.power?.cycle ?? 0;
     side.isLoading = false;
-    side.power = this.migrators.outdated.has(node) ? undefined : assign(pair, node).assignment.power;
+    side.power = assign(pair, node).assignment.power;
     const isRequested = pair.metadata.annotations?.[requestAnnotations.start] === "true";
     if ((isRequested || (side.power?.cycle ?? 0) !== before) && (side.ended || side.role === "ended")) {
       Object.assign(side, { ended: false, hasGuest: false, role: "starting", state: "starting", isLoading: true });
@@ -911,6 +911,7 @@ export class SimulatedAgents {
     }
     if (hasQuorum) {
       this.#followMode(pair, node, record);
+      this.#followDurability(pair, node, record);
     }
     const conflict = record.isInSync ? undefined : this.#greet(pair, node, peer);
     if (conflict !== undefined || side.state === "arbitrating" || !this.#canFollow(pair, node, record)) {
@@ -984,6 +985,16 @@ export class SimulatedAgents {
     this.snapshots.resync(pair, record.peer, isInSync);
   }
 
+  /** See `hasOutdatedGuarantee` in replication/engine/session/replication.ts. */
+  #followDurability({ spec }: GuestPair, node: string, record: Record): void {
+    const isDurable = spec.checkpoint.durableCommits === true;
+    if (record.isInSync && record.isDurable !== isDurable) {
+      this.#cluster.log(node, `starts a new session for ${spec.guest}`);
+      this.#dropStandby(record);
+    }
+    record.isDurable = isDurable;
+  }
+
   /** A change to FaultTolerant copies memory in the background; a change to HighAvailability resyncs incrementally. */
   #followMode(pair: GuestPair, node: string, record: Record): void {
     if (!record.isInSync || record.mode === pair.spec.mode) {
@@ -1040,7 +1051,7 @@ export class SimulatedAgents {
     this.#cluster.log(node, `hands over to ${peer}`);
     this.#kill(pair, node);
     this.#swapRoles(pair, { record, next: peer, cause: undefined });
-    if (this.renewals.switchovers === "reboot") {
+    if (this.renewals.switchovers.startsWith("reboot")) {
       this.#cluster.log(peer, "cannot resume the guest");
       Object.assign(target, { hasGuest: false, state: "booting", takeover });
       this.renewals.recordFailure(pair, peer, "Rebooted", record.term);
@@ -1049,8 +1060,7 @@ export class SimulatedAgents {
   }
 
   #reportRenewal(pair: GuestPair, node: string): Json {
-    const isOld = this.migrators.outdated.has(node);
-    return isOld ? {} : this.renewals.report(pair, node, assign(pair, node).assignment.trialPods);
+    return this.renewals.report(pair, node, assign(pair, node).assignment.trialPods);
   }
 
   #swapRoles(
@@ -1101,7 +1111,7 @@ export class SimulatedAgents {
       this.#claimQemu(pair, node);
       this.#attach(pair, node);
       Object.assign(side, { role: "standby", state: "waiting", hasGuest: false, wanted: undefined });
-      side.isCheckedStandby = this.reportsStandbyCheck && assign(pair, node).assignment.coldStart === "Check";
+      side.isCheckedStandby = assign(pair, node).assignment.coldStart === "Check";
     } else {
       this.#killUsedStandby(pair, node, side);
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, wanted: "standby" });
@@ -1167,7 +1177,7 @@ export class SimulatedAgents {
         listPods: () => this.#cluster.listKind("Pod"),
       }),
       machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
-      ...(this.engines === "current" && !this.migrators.outdated.has(node) ? { checksVolumes: true } : {}),
+      ...(this.engines === "current" ? { checksVolumes: true } : {}),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),

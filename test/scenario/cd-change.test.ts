@@ -8,7 +8,6 @@ import { PresetScenario, protectVm } from "./preset-scenario.ts";
 
 const TEMPLATE = "apply web select=zone=red";
 const SOURCES = { template: TEMPLATE, adopted: `vm web stopped lan; ${protectVm}` };
-const CD_IMAGE = { cdImage: "twinrun/twinrun:test" };
 const insert = (claim: string | null): string => `twinrun resize web ${JSON.stringify({ insertedCd: claim })}`;
 
 class Site extends PresetScenario {
@@ -16,11 +15,12 @@ class Site extends PresetScenario {
   podState: Json = { running: {} };
 
   /** A protected VM on node-a. The claim `one` is on that node, `two` on the standby's, and `far` on a third. */
-  static async start(source = TEMPLATE, settings: object = CD_IMAGE): Promise<Site> {
+  static async start(source = TEMPLATE, hasDrive = true): Promise<Site> {
     const site = new Site();
-    site.cluster.settings = settings;
     await site.play(`node node-a zone=red; node node-b zone=red; node node-c; ${source}`);
+    site.edit("ProtectedVM", hasDrive ? {} : { hardware: { cdDrive: { state: "Absent" } } });
     await site.reach("Applied");
+    site.edit("ProtectedVM", { hardware: null });
     Object.entries({ one: "node-a", two: "node-b", far: "node-c" }).forEach(([name, node]) =>
       site.addClaim(name, node),
     );
@@ -97,8 +97,7 @@ describe.each(Object.entries(SOURCES))("%s", (_, source) => {
   });
 
   test("a VM from before the drive gets it only with a restart, and loses it with another", async () => {
-    const site = await Site.start(source, {});
-    site.cluster.settings = CD_IMAGE;
+    const site = await Site.start(source, false);
     await site.play(`${insert("one")}; wait 2; kill node-a; wait 15`);
     await site.reach("RestartRequired");
     expect([site.drives, site.hardware.cdDrive, site.pods]).toEqual([[false, false], undefined, []]);
@@ -112,18 +111,6 @@ describe.each(Object.entries(SOURCES))("%s", (_, source) => {
     await site.reach("Applied");
     expect([site.drives, site.hardware.cdDrive, site.stopsCount]).toEqual([[false, false], undefined, 2]);
   });
-});
-
-test("an upgraded installation adds no drive, and names the chart value", async () => {
-  const site = await Site.start(TEMPLATE, {});
-  await site.play('twinrun resize web {"insertedCd":"one","restartAt":"NOW"}');
-  await site.reach("Refused");
-  await site.pass(20);
-  expect([site.hardware.message, site.drives, site.stopsCount]).toEqual([
-    expect.stringContaining("guests.cdDrive"),
-    [false, false],
-    0,
-  ]);
 });
 
 test("the pod mounts the claim read-only on its node, and the status waits for the engine", async () => {

@@ -40,6 +40,7 @@ import {
   readPath,
   readText,
 } from "../../src/lib/json-merge.ts";
+import { parseQuantity } from "../../src/lib/quantity.ts";
 import { PIN_ANNOTATION } from "../../src/api/pinned-machine.ts";
 import {
   type RawObject,
@@ -114,6 +115,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   storeRedundancy: Observed["storeRedundancy"];
   /** Instances whose pods exceed a quota, as NAMESPACE/NAME-PREFIX. */
   overQuota: string | undefined;
+  /** A ResourceQuota for the memory that the VMIs name. */
+  memoryQuota: { readonly field: "requests" | "limits"; readonly bytes: number } | undefined;
   /** KubeVirt's latest error for those instances. */
   syncError = "exceeded quota";
   maxReplicasPerNode = 100;
@@ -131,8 +134,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   missingImage: string | undefined;
   leadingSinceMs = 0;
   hardwarePolicy: HardwarePolicy = "Report";
-  /** These replace the operator's settings above. */
-  settings: Partial<Observed["settings"]> = {};
+  renewsLaunchers = true;
   /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
   /** A fetch that gets no answer waits for ever, and counts no failure. */
@@ -397,10 +399,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
         hookMode: "Sidecar",
         cdImage: "twinrun/twinrun:test",
         ports: this.ports,
-        renewsLaunchers: true,
+        renewsLaunchers: this.renewsLaunchers,
         maxReplicasPerNode: this.maxReplicasPerNode,
         hardwarePolicy: this.hardwarePolicy,
-        ...this.settings,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),
       findVirtualMachine: (each) => this.#trim("VirtualMachine", each, trimVirtualMachine),
@@ -1014,10 +1015,21 @@ export class SimulatedCluster implements ProtectedVmCluster {
       const ownerReferences = this.get("VirtualMachine", vmi.metadata) === undefined ? undefined : [];
       this.put(mergeJson(planBackendClaim(instance) as Json, { metadata: { ownerReferences } }) as Stored);
     }
-    const isRefused = this.overQuota !== undefined && name.startsWith(this.overQuota);
+    const isRefused = (this.overQuota !== undefined && name.startsWith(this.overQuota)) || this.#exceedsQuota(vmi);
     const conditions = [{ type: "Synchronized", status: "False", message: this.syncError }];
     const activePods = { [podUidOf(vmi)]: readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname") ?? "" };
     this.#setStatus(vmi, isRefused ? { conditions } : { phase: "Scheduling", conditions: null, activePods });
+  }
+
+  #exceedsQuota(vmi: Stored): boolean {
+    if (this.memoryQuota === undefined) {
+      return false;
+    }
+    const { field, bytes } = this.memoryQuota;
+    const sizes = this.listKind("VirtualMachineInstance")
+      .filter((each) => each === vmi || ![undefined, "Failed"].includes(readText(each.status, "phase")))
+      .map(({ spec }) => parseQuantity(readText(spec, "domain", "resources", field, "memory") ?? "") ?? 0);
+    return sizes.reduce((sum, size) => sum + size) > bytes;
   }
 
   #failStart(vmi: Stored, message: string): void {

@@ -6,7 +6,7 @@ import { findVmCondition, type ProtectedVmView } from "../../src/cluster/core/ob
 import { present } from "../../src/lib/assert.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
 
-test("a stopped VM's Ready is omitted only for a Helm release with the new default, and Twinrun's readers still find it", async () => {
+test("a stopped VM's Ready is omitted only for a Helm release, and Twinrun's readers still find it", async () => {
   const scenario = new PresetScenario();
   await scenario.play("node node-a zone=red; node node-b zone=red; apply web select=zone=red; wait 15");
   scenario.edit("ProtectedVM", { runState: "Stopped" });
@@ -19,10 +19,6 @@ test("a stopped VM's Ready is omitted only for a Helm release with the new defau
   const vm = present(scenario.cluster.readStored("shop/web"), "the VM") as ProtectedVmView;
   expect(findVmCondition(vm, "Ready")).toMatchObject(stopped);
   expect(findVmCondition(maskVm(vm, { message: "no operator" }), "Ready")).toMatchObject({ status: "Unknown" });
-
-  scenario.cluster.omitsReadyWhenStopped = false;
-  await scenario.play("operator on; wait 2");
-  expect(scenario.readCondition("Ready")).toMatchObject(stopped);
 });
 
 test("a new VM waits a minute for its network before it stalls", async () => {

@@ -75,20 +75,11 @@ describe.each([
     expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
   });
 
-  test("waits for a start if the owner's agent cannot check its disks", async () => {
-    const scenario = await stop();
-    await scenario.play("engines earlier; wait 5; empty-volume node-a; delete web; wait 60");
-    expect(scenario.readCondition("Ready")?.["message"]).toContain("not proven to have the VM's data: run kubectl");
-    expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
-  });
-
-  test("needs no start once the agents of an earlier release are upgraded", async () => {
+  test("needs no start if it was stopped under a release whose reports have no content", async () => {
     const scenario = new PresetScenario(false);
     await scenario.play(`engines earlier; node node-a; node node-b; ${apply}; wait 20`);
     scenario.edit("ProtectedVM", { runState: "Stopped" });
-    await scenario.play("wait 20; delete web; wait 20");
-    expect(countClaims(scenario)).toBe(2);
-    await scenario.play("engines current; wait 60");
+    await scenario.play("wait 20; engines current; delete web; wait 60");
     expect([scenario.readCondition("Ready"), countClaims(scenario), countBoots(scenario)]).toEqual([undefined, 1, 1]);
   });
 

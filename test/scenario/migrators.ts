@@ -56,8 +56,6 @@ export class SimulatedMigrators {
   injectedFailure: string | undefined;
   /** Migrations stay in this phase. */
   heldIn: string | undefined;
-  /** Nodes whose agents know no migrations. */
-  readonly outdated = new Set<string>();
   readonly #cluster: SimulatedCluster;
   readonly #attempts = new Map<string, Attempt>();
 
@@ -68,7 +66,7 @@ export class SimulatedMigrators {
   /** Returns the node's migration report, if any. */
   report({ spec }: GuestPair, node: string): SideLiveProtection | undefined {
     const known = this.#attempts.get(spec.guest);
-    return known === undefined || spec.liveProtection === undefined || this.outdated.has(node)
+    return known === undefined || spec.liveProtection === undefined
       ? undefined
       : { attempt: known.attempt, ...(node === known.source.node ? known.sourceReport : known.targetReport) };
   }
@@ -184,7 +182,7 @@ export class SimulatedMigrators {
     const qemu = this.#findQemu(known.target);
     const isFresh =
       qemu !== undefined && readText(qemu.status, "qemu") === "fresh" && isAssigned(pair, known.target.node, qemu);
-    const isReady = known.step > 0 || (isFresh && this.outdated.size === 0);
+    const isReady = known.step > 0 || isFresh;
     if (!isReady || STEPS[known.step] === this.heldIn) {
       return;
     }

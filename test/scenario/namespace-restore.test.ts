@@ -768,7 +768,6 @@ test("a manifest that replaces a restored ProtectedVM does not lift the restore'
 
 test("a restored VM still has its CD drive", async () => {
   const [original, scenario] = [await start(), await start()];
-  original.cluster.settings = scenario.cluster.settings = { cdImage: "twinrun/twinrun:test" };
   await run(original, `${VMS.template}; wait 12`);
   restore(scenario, backUp(original));
   await run(scenario, "wait 3; force web node-a certain; wait 24");
@@ -832,10 +831,7 @@ test("a summary that a tenant has put on a VM without replicas does not reach a 
   expect(later.cluster.listPairs()).toEqual([]);
 });
 
-test.each([
-  ["retain their owner", false, [{ kind: "ProtectedVM", name: "web" }]],
-  ["lose the owner that fails a backup, if that is enabled", true, []],
-])("the VMIs of an earlier release %s, and keep running", async (_, omitsOwnerReference, ownerReferences) => {
+test("the VMIs of an earlier release lose their owner, and keep running", async () => {
   const scenario = await start();
   await run(scenario, `${VMS.template}; wait 12`);
   const listInstances = (): readonly ClusterObject[] => scenario.cluster.listKind("VirtualMachineInstance");
@@ -845,12 +841,13 @@ test.each([
     const annotations = { [skip]: null, "twinrun.dev/replicas": null };
     scenario.cluster.patch(object.kind, nameOf(object), { metadata: { annotations } });
   }
-  scenario.cluster.settings = { omitsOwnerReference };
+  const ownerReferences = [{ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name: "web", uid: "uid" }];
+  listInstances().forEach((vmi) => scenario.cluster.patch(vmi.kind, nameOf(vmi), { metadata: { ownerReferences } }));
   await run(scenario, "wait 30");
   expect(listInstances().map(({ metadata }) => metadata)).toMatchObject(
     before.map((uid) => ({ uid, annotations: { [skip]: "true" } })),
   );
-  expect(listInstances().flatMap(({ metadata }) => metadata.ownerReferences ?? [])).toMatchObject(ownerReferences);
+  expect(listInstances().flatMap(({ metadata }) => metadata.ownerReferences ?? [])).toEqual([]);
   expect(listChanges(scenario)).toEqual(changes);
 });
 

@@ -1,4 +1,4 @@
-/** Isolation of a host that keeps failing, with the default of new installations. The scenario `isolation` has the earlier one. */
+/** Isolation of a host that keeps failing. */
 import { expect, test } from "@jest/globals";
 import { OperatorScenario } from "./scenario.ts";
 
@@ -7,7 +7,6 @@ const SPARE = "node node-c ha=yes";
 
 async function failThreeTimes(setup: string): Promise<OperatorScenario> {
   const scenario = new OperatorScenario(false);
-  scenario.cluster.isolatesNeededHosts = false;
   const outages = "power node-a off; wait 8; power node-a on; wait 40;".repeat(3);
   await scenario.run(`node node-a ha=yes; node node-b ha=yes; ${setup}; ${outages}`.replaceAll(";", "\n"));
   return scenario;

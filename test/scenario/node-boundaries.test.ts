@@ -7,7 +7,7 @@ import { summarizePair } from "../../src/cluster/core/objects/pair-summary.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readObject, readObjects } from "../../src/lib/json-merge.ts";
 import type { GuestAssignment } from "../../src/replication/core/assignment.ts";
-import { GUESTS, nameOf, type SimulatedCluster } from "./cluster.ts";
+import { nameOf, type SimulatedCluster } from "./cluster.ts";
 import { OperatorScenario } from "./scenario.ts";
 
 const apply = (name: string): string => `apply ${name} nodes=node-a,node-b`;
@@ -112,14 +112,5 @@ describe("a tenant's hook sidecar", () => {
 
   test("runs in the tenant's namespace", async () => {
     expect(listNamespaces(await start(commands))).toEqual(["shop", "shop"]);
-  });
-
-  test("runs in the shared namespace only if its image is allowed", async () => {
-    const scenario = await start(commands, { release: "earlier" });
-    expect(listNamespaces(scenario)).toEqual(["shop"]);
-    expect(expectCondition(scenario, "web", "Stalled", "NotProtectable")).toContain("hook.allowedSidecarImages");
-    scenario.cluster.allowedSidecarImages = [image];
-    await run(scenario, "wait 1");
-    expect(listNamespaces(scenario)).toEqual(["shop", GUESTS]);
   });
 });

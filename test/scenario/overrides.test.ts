@@ -23,12 +23,8 @@ class Site {
     this.scenario = new OperatorScenario(operatorDies);
   }
 
-  static async start(
-    source: keyof typeof SOURCES,
-    { operatorDies = false, isEarlier = false, hasSpare = false } = {},
-  ): Promise<Site> {
+  static async start(source: keyof typeof SOURCES, { operatorDies = false, hasSpare = false } = {}): Promise<Site> {
     const site = new Site(operatorDies);
-    site.scenario.cluster.release = isEarlier ? "earlier" : "current";
     await site.run(
       `node node-a pool=x; node node-b pool=x; ${hasSpare ? "node node-c pool=x;" : ""} ${SOURCES[source]}`,
     );
@@ -146,11 +142,12 @@ describe("an override", () => {
     expect([site.retains(newest), site.retiredNodes.includes("node-a")]).toEqual([true, true]);
   });
 
-  test("is refused for a standby that has just moved into the VM's namespace, unless it names the previous volumes", async () => {
-    const site = await Site.start("template", { isEarlier: true });
+  test("is refused for a standby that has just moved to another storage class, unless it names the previous volumes", async () => {
+    const site = await Site.start("template");
     const disk = site.diskOn("node-b");
-    site.scenario.cluster.release = "current";
-    await site.until(() => site.sides.every(({ vmi }) => vmi.namespace === "shop"));
+    const before = site.sides[1]?.vmi.name;
+    await site.run('spec db {"storage":{"second":{"storageClassName":"fast"}}}');
+    await site.until(() => site.sides[1]?.vmi.name !== before);
     await site.run("power node-a off; wait 5");
     const [newest, previous] = [site.writeOn("node-a"), present(disk.content.write, "a write")];
     await site.force("node-b");

@@ -9,36 +9,26 @@ async function protect(): Promise<PresetScenario> {
   return scenario;
 }
 
-test.each([
-  { installation: "a new", limitsSlowdown: false, unset: undefined },
-  { installation: "an upgraded", limitsSlowdown: true, unset: 50 },
-])("in $installation installation, a VM without maxSlowdownPercent gets $unset", async ({ limitsSlowdown, unset }) => {
+test("a VM without maxSlowdownPercent has no limit", async () => {
   const scenario = await protect();
-  scenario.cluster.limitsSlowdown = limitsSlowdown;
-  await scenario.play("operator on");
   for (const maxSlowdownPercent of [null, 0, 80, null]) {
     scenario.edit("ProtectedVM", { checkpoint: { maxSlowdownPercent } });
     await scenario.play("wait 2");
     const [pair] = scenario.cluster.listKind("GuestPair");
-    expect(readPath(pair, "spec", "checkpoint", "maxSlowdownPercent")).toBe(maxSlowdownPercent ?? unset);
+    expect(readPath(pair, "spec", "checkpoint", "maxSlowdownPercent")).toBe(maxSlowdownPercent ?? undefined);
   }
 });
 
-test.each([
-  { installation: "a new", hasDurableCommits: true, unset: true },
-  { installation: "an upgraded", hasDurableCommits: false, unset: undefined },
-])("in $installation installation, a VM without durableCommits gets $unset", async ({ hasDurableCommits, unset }) => {
+test("a VM has durable commits unless it turns them off", async () => {
   const scenario = await protect();
   const listInstances = (): unknown =>
     scenario.cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata);
   const instances = listInstances();
-  scenario.cluster.hasDurableCommits = hasDurableCommits;
-  await scenario.play("operator on");
   for (const durableCommits of [null, false, true, null]) {
     scenario.edit("ProtectedVM", { checkpoint: { durableCommits } });
     await scenario.play("wait 2");
     const [pair] = scenario.cluster.listKind("GuestPair");
-    expect(readPath(pair, "spec", "checkpoint", "durableCommits")).toBe(durableCommits ?? unset);
+    expect(readPath(pair, "spec", "checkpoint", "durableCommits")).toBe(durableCommits ?? true);
   }
   expect(listInstances()).toEqual(instances);
 });
@@ -59,20 +49,13 @@ test.each([
   }
 });
 
-test.each([
-  { installation: "a new", probesHosts: true, unset: { detectionTimeoutMs: 500, probeHosts: true } },
-  { installation: "an upgraded", probesHosts: false, unset: { detectionTimeoutMs: 500 } },
-])(
-  "in $installation installation, only a VM without a timeout can have host probes",
-  async ({ probesHosts, unset }) => {
-    const scenario = await protect();
-    scenario.cluster.probesHosts = probesHosts;
-    await scenario.play("operator on");
-    for (const detectionTimeoutMs of [null, 500, null]) {
-      scenario.edit("ProtectedVM", { failover: { detectionTimeoutMs } });
-      await scenario.play("wait 2");
-      const [pair] = scenario.cluster.listKind("GuestPair");
-      expect(readPath(pair, "spec", "failover")).toEqual(detectionTimeoutMs === null ? unset : { detectionTimeoutMs });
-    }
-  },
-);
+test("only a VM without a timeout has host probes", async () => {
+  const unset = { detectionTimeoutMs: 500, probeHosts: true };
+  const scenario = await protect();
+  for (const detectionTimeoutMs of [null, 500, null]) {
+    scenario.edit("ProtectedVM", { failover: { detectionTimeoutMs } });
+    await scenario.play("wait 2");
+    const [pair] = scenario.cluster.listKind("GuestPair");
+    expect(readPath(pair, "spec", "failover")).toEqual(detectionTimeoutMs === null ? unset : { detectionTimeoutMs });
+  }
+});

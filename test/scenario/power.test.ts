@@ -171,12 +171,6 @@ describe.each([
     expect(readState()).toBe("Stopped");
   });
 
-  test("a stop waits for the upgrade of the primary's agent, and is still graceful then", async () => {
-    await begin("vm db", ...ADOPT, "old-agent node-a", STOP, "wait 60");
-    expect(readState()).toBe("Protected");
-    expect(await run("new-agent node-a", "wait 10")).toContain("guest shut down");
-  });
-
   test("a VM whose VirtualMachine is gone can be stopped, but not restarted", async () => {
     await begin("vm db", ...ADOPT, "delete-vm db", "wait 10");
     expect(await run("annotate db twinrun.dev/restart true", "wait 3")).toContain("PowerRefused");

@@ -13,7 +13,7 @@ const LOAD_ERROR = "cannot load the VM's device state: Unknown savevm section";
 export class SimulatedRenewals {
   /** `differs`: a QEMU of the current launcher cannot load the state of an outdated one. `unknown`: no check completes. */
   newLauncher = "fits";
-  /** `abort`: the standby fails before the hand-over. `reboot`: it fails afterwards. */
+  /** `abort`: the standby fails before the hand-over. `reboot`: it fails afterwards. `reboot-unreported`: its agent restarts too. */
   switchovers = "well";
   /** The engines have yet to verify a standby that 0.3.0 has resynced. */
   isVerificationRequired = false;
@@ -54,6 +54,9 @@ export class SimulatedRenewals {
   }
 
   recordFailure({ spec }: GuestPair, node: string, outcome: SideSwitchoverFailure["outcome"], term: number): void {
+    if (this.switchovers === "reboot-unreported") {
+      return;
+    }
     const key = `${spec.guest} ${node}`;
     const message = `this replica is alone: the standby cannot follow: ${LOAD_ERROR}`;
     const conditions = [{ type: "InSync", status: "False", reason: "Unprotected", message }] as const;
@@ -64,7 +67,6 @@ export class SimulatedRenewals {
     this.#failures.set(key, failure);
   }
 
-  /** The fields that agents of earlier releases do not report. */
   report({ spec }: GuestPair, node: string, pods: TrialPods | undefined): Json {
     const switchoverFailure = this.#failures.get(`${spec.guest} ${node}`);
     const verification = this.isVerificationRequired ? { verification: { percent: 0, isRequired: true } } : {};

@@ -71,11 +71,13 @@ describe("a VM that powers itself off", () => {
     expect(await play("skip 700; wait 11; shutdown node-a; wait 15")).toContain("runs the guest");
   });
 
-  test("stays off if an earlier release has protected it, and a new setting applies only to later shutdowns", async () => {
+  test("stays off if it has been off since long before an upgrade, and starts after later shutdowns", async () => {
     await protect();
-    await play(`forget web followsRunStrategy; wait 1; ${SHUT_DOWN}; wait 20; skip 700; wait 11`);
-    scenario.cluster.followsRunStrategy = true;
-    expect(await play("wait 10")).not.toContain("runs the guest");
+    // The operator of that time noted the shutdown, and planned no restart.
+    await play(
+      `spec web {"runStrategy":"Once"}; forget web followsRunStrategy; wait 1; ${SHUT_DOWN}; wait 20; skip 700; wait 11`,
+    );
+    expect(await play('spec web {"runStrategy":null}; wait 10')).not.toContain("runs the guest");
     await play("annotate web twinrun.dev/start true; wait 20");
     expect(await play("shutdown node-a; wait 15")).toContain("runs the guest");
   });
@@ -232,17 +234,4 @@ describe("objects of the VM's namespace", () => {
     await play("delete web; wait 20");
     expect(readPath(scenario.readVmSpec(), "template", "spec", "volumes")).toEqual([root, token, dump]);
   });
-
-  test.each([{ metadata: { annotations } }, { spec: withVolumes(root, token) }])(
-    "a replica in the shared namespace does not get that namespace's: %j",
-    async (template) => {
-      await prepare({ template });
-      Object.assign(scenario.cluster, { release: "earlier", allowedSidecarImages: ["*"] });
-      await play(`${PROTECT}; wait 15`);
-      expect(scenario.readCondition("Stalled")).toMatchObject({ reason: "NotProtectable" });
-      expect(
-        scenario.cluster.listKind("VirtualMachineInstance").filter(({ metadata }) => metadata.namespace !== "shop"),
-      ).toEqual([]);
-    },
-  );
 });

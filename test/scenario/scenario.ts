@@ -10,7 +10,6 @@
  *   migrations busy|differs|interrupted|garbled|undeclared|unheard|owned|well   what becomes of migrations from here on
  *   await-restart NAME                           its status is that of a release which asks for a restart of every guest that runs
  *   hold [PHASE]                                 migrations stay in this phase; without one they continue
- *   old-agent NODE, new-agent NODE               its agent knows no migrations, or does
  *   vm-status all|no-generation|stale            what KubeVirt reports about the VirtualMachines that it has read
  *   twins                                        prints what machine each instance is
  *   sites NAME [SITE=label=value SITE=label=value [quorum=HOST:PORT,HOST:PORT]]   a SplitSitePair; without sites it is deleted
@@ -69,6 +68,7 @@
  *     [differs|unknown]                          its QEMU cannot load the state of an old one, or no check of it completes
  *   outdate-hook                                 Twinrun was upgraded: every instance there is has an old hook
  *   switchovers abort|reboot|well                from here on the standby fails before the hand-over, after it, or not at all
+ *     reboot-unreported                          as reboot, but no agent reports it
  *   grace SECONDS                                QEMU runs for this long when its instance is deleted, from here on
  *   spoil NAME                                   somebody edits the GuestPair
  *   unmark KIND NAMESPACE/NAME-PREFIX            somebody takes away what the operator finds an object by
@@ -218,6 +218,8 @@ export class OperatorScenario {
   onReconcileError = (error: unknown): void => {
     throw error;
   };
+  /** Another planner takes effect with the next `operator on`. */
+  plan = planProtectedVm;
   #reconciler: ProtectedVmReconciler;
   #crashesAlways = false;
   #hasOperator = true;
@@ -275,7 +277,7 @@ export class OperatorScenario {
       expand: this.#cluster.presets.expand,
       nowMs: () => this.#cluster.nowMs,
       log: silentLog,
-      plan: recordInputs(planProtectedVm),
+      plan: recordInputs(this.plan),
       afterAction: (step) => {
         this.#maybeCrash(step);
       },
@@ -316,8 +318,6 @@ export class OperatorScenario {
       hold: ([phase]) => {
         this.#agents.migrators.heldIn = phase;
       },
-      "old-agent": ([node = ""]) => void this.#agents.migrators.outdated.add(node),
-      "new-agent": ([node = ""]) => void this.#agents.migrators.outdated.delete(node),
       "vm-status": ([mode = "all"]) => {
         this.#cluster.machineStatus = mode;
       },

@@ -44,13 +44,6 @@ test.each([
   expect(readAgentsPolicy(await start(`${SUPERSEDED}; ${change}; wait 5`))).toBe("far");
 });
 
-test("in an upgraded installation, the removal releases the VM as before", async () => {
-  const scenario = await start(SUPERSEDED);
-  scenario.cluster.guardsGiveBack = false;
-  await run(scenario, `${REMOVE_POLICY}; wait 5`);
-  expect(readAgentsPolicy(scenario)).toBeUndefined();
-});
-
 test("the removal takes effect when the vault gives the VM back", async () => {
   const scenario = await start(`${SUPERSEDED}; ${REMOVE_POLICY}; wait 5`);
   expect(readCondition(scenario, "RecoveryPointFresh")).toMatchObject({

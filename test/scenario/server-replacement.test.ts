@@ -173,18 +173,16 @@ describe.each([
     expect(scenario.cluster.isOff(node)).toBe(false);
   });
 
-  test.each([true, false])("keeps it if the other server was reinstalled (new agents: %s)", async (isNew) => {
+  test("keeps it if the other server was reinstalled", async () => {
     await stop();
-    scenario.agents.reportsStandbyCheck = isNew;
     await run(`power ${other} off; empty-volume ${other}; wait 10; power ${other} on; wait 20`);
     await expectRefusal(`power it on and run kubectl twinrun maintenance ${node} end`);
     await run(`power ${node} on; resume ${node}; wait 20; twinrun start db; twinrun start web; wait 100`);
     expect(listStates()).toEqual(["Protected", "Protected"]);
   });
 
-  test.each([true, false])("is checked without a boot, and stays stopped (new agents: %s)", async (isNew) => {
+  test("is checked without a boot, and stays stopped", async () => {
     await stop();
-    scenario.agents.reportsStandbyCheck = isNew;
     const starts: string[] = [];
     scenario.cluster.volumes.onStart = (_, how) => void starts.push(how);
     expect(await replace(node, true)).toContain(`shop/db is stopped. Its volumes on ${other} are checked`);

@@ -1,6 +1,6 @@
 /**
  * Certificates for source sites that send recovery points to the local vault. A site renews its copy
- * through the vault. They are long-lived, because a site of an earlier release cannot.
+ * through the vault. They are long-lived, because a site cannot do so while it is off or cut off.
  */
 import { SITE_LABEL } from "../../api/site-credentials.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";

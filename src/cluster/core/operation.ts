@@ -138,12 +138,14 @@ type WorkStep =
   | { readonly tag: "switchover"; readonly isUrgent?: boolean; readonly isManual?: boolean }
   /** Moves the standby to another node, although it is in sync. */
   | { readonly tag: "relocateStandby" }
+  /** Resyncs the standby in its VMI; see operator/core/move/durable-commits.ts. */
+  | { readonly tag: "restartSession" }
   /** Recreates the standby's VMI. */
   | { readonly tag: "renew"; readonly vmi: Vmi };
 
 export type RenewalState = {
   readonly request?: WorkRequest | undefined;
-  /** A trial has just failed, or no agent could check one. */
+  /** A trial has just failed, or the agents are being upgraded. */
   readonly isTrialFutile?: boolean;
   /** The standby is outdated and in sync, and is replaced only in the VM's turn, which includes a trial. */
   readonly awaitsTrial?: boolean;

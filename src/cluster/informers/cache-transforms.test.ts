@@ -10,14 +10,14 @@ import { trimPodWarning } from "./pod-warnings.ts";
 const instance = {
   apiVersion: "kubevirt.io/v1",
   kind: "VirtualMachineInstance",
-  metadata: { namespace: "twinrun-guests", name: "web-node-b", uid: "uid-1", labels: { "twinrun.dev/guest": "web" } },
+  metadata: { namespace: "shop", name: "web-node-b", uid: "uid-1", labels: { "twinrun.dev/guest": "web" } },
   status: { phase: "Running", nodeName: "node-b", fsFreezeStatus: "frozen" },
 } as RawObject;
 
 test("[thaw-after-failover] a guest that was frozen when it was taken over is thawed", () => {
   const at = "2026-11-28T02:00:00Z";
   const primary = {
-    vmiName: { namespace: "twinrun-guests", name: "web-node-b" },
+    vmiName: { namespace: "shop", name: "web-node-b" },
     report: { lastTakeover: { at, term: 2 } },
   };
   const view = { primary: { ...primary, vmi: trimVmi(instance) }, notes: {} } as unknown as PairView;

@@ -14,7 +14,6 @@ import {
   type LauncherPod,
   type Pod,
   REVISION_LABEL,
-  VERSION_LABEL,
   type VirtualMachine,
   type Vmi,
   type VmiCondition,
@@ -23,6 +22,7 @@ import {
   type Volume,
 } from "../core/objects/cluster-objects.ts";
 import { readPluggableParts, summarizeInstance, type InstanceStatus } from "../core/objects/instance-summary.ts";
+import { readRequestedBytes } from "../core/objects/launcher-memory.ts";
 import {
   IMPORT_ENDPOINT_ANNOTATION,
   POPULATED_ANNOTATION,
@@ -158,6 +158,7 @@ export function trimVmi(object: RawObject): Vmi & Pick<Trimmed<Vmi>, "status"> {
       ...trimOwners(object),
     },
     memoryBytes: isProtected ? readPluggableParts(spec).memoryBytes : undefined,
+    requestedBytes: isProtected ? readRequestedBytes(spec) : undefined,
     outline: isProtected ? undefined : summarizeInstance(spec, status),
     spec: isProtected ? trimVmiSpec(spec) : {},
     status: {
@@ -337,7 +338,7 @@ export function trimPod(object: RawObject): Trimmed<Pod> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: trimToTwinrunKeys(object, { labels: [REVISION_LABEL, VERSION_LABEL] }),
+    metadata: trimToTwinrunKeys(object, { labels: [REVISION_LABEL] }),
     spec: { nodeName },
     status: {
       conditions: trimConditions(conditions),

@@ -6,7 +6,6 @@ import { viewPair } from "../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan } from "../../cluster/core/guest/plan-types.ts";
 import type { Hold, Outcome, PairPass } from "../../cluster/core/operation.ts";
 import { findAnyContext } from "../../cluster/core/sides/pinned-context.ts";
-import { ProtectedVmReconciler } from "../protected-vm-reconciler.ts";
 import { PROTECTION } from "./operation-table.ts";
 import { planProtectedVm, runPairOperations } from "./protected-vm.ts";
 
@@ -102,11 +101,7 @@ test.each(CASES)("$what waits for each of $holds", async ({ setup, steps, given 
     }
     return planProtectedVm(observed);
   };
-  world.scenario.reconcilerClass = class extends ProtectedVmReconciler {
-    constructor(options: ConstructorParameters<typeof ProtectedVmReconciler>[0]) {
-      super({ ...options, plan });
-    }
-  };
+  world.scenario.plan = plan;
   await world.play(`operator on; ${steps}`);
   expect(new Set(heldBy.map(String))).toEqual(new Set([String(holds)]));
 });

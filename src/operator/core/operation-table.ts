@@ -10,6 +10,7 @@
  * (cluster/core/guest/exclusive-operation.ts), and call that before it begins.
  */
 import type { VmPass, TableRow, PairPass, Hold, OperationPlanner } from "../../cluster/core/operation.ts";
+import { planForeignReplica } from "./restore/foreign-replica.ts";
 import { planRestore, noteIdentity } from "./restore/restore.ts";
 import { planSummary } from "./restore/replica-summary.ts";
 import { planOmittedClaims } from "./restore/restored-claims.ts";
@@ -30,6 +31,7 @@ import {
   planNodeReplacement,
   planSuccessorObjects,
 } from "./move/moves.ts";
+import { planDurability } from "./move/durable-commits.ts";
 import { noteStart, stopForSnapshot, stopForRollback, planPower } from "./power/power-plan.ts";
 import { planResize } from "./resize/resize-plan.ts";
 import { planCdChange } from "./cd/cd-plan.ts";
@@ -59,6 +61,7 @@ type ExclusiveRow = {
 
 /** The first operation that applies has the pass, together with those that its row names. */
 export const EXCLUSIVE: readonly ExclusiveRow[] = [
+  { plan: planForeignReplica, isAlone: true },
   { plan: planRestore },
   { plan: planReportWait, isAlone: true },
   { plan: planLiveProtection, before: [planFinalizer] },
@@ -72,7 +75,7 @@ export const EXCLUSIVE: readonly ExclusiveRow[] = [
 
 /** Each update of a GuestPair, also during a restore or a release. */
 export const PAIR_UPDATE: readonly TableRow<PairPass>[] = [
-  ...[noteIdentity, noteMachine, noteOrigin, noteRoles, notePlacement, noteStart],
+  ...[noteIdentity, noteMachine, noteOrigin, noteRoles, notePlacement, noteStart, planDurability],
   planPairUpdate,
 ];
 

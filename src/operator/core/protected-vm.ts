@@ -37,6 +37,7 @@ import { exemptNeededHosts } from "./move/side-replacement.ts";
 import { present } from "../../lib/assert.ts";
 import { findAnyContext } from "../../cluster/core/sides/pinned-context.ts";
 import { EXCLUSIVE, FIRST, LAST, PAIR_UPDATE, PROTECTION, AMENDMENTS } from "./operation-table.ts";
+import { findForeignSide } from "./restore/foreign-replica.ts";
 import { retainRoles } from "../../cluster/core/pair/pair-roles.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
@@ -47,7 +48,7 @@ const STALLED_RECHECK_MS = 30_000;
 /** A reapplied manifest may undo a resize for a moment. That is repaired first, or the added disks would be retired. */
 export function planProtectedVm(observed: Observed): Plan {
   const [{ virtualMachine }, spec] = [observed, restoreAppliedHardware(observed)];
-  if (virtualMachine === undefined || spec === undefined) {
+  if (virtualMachine === undefined || spec === undefined || findForeignSide(observed) !== undefined) {
     return planObserved(observed);
   }
   const plan = planObserved({ ...observed, virtualMachine: { ...virtualMachine, spec } });

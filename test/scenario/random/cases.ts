@@ -17,8 +17,6 @@ export type Setup = {
   readonly hasWitness?: boolean;
   /** The operator dies after every action. */
   readonly operatorDies?: boolean;
-  /** An earlier release has created the standby in the shared namespace. */
-  readonly isUpgraded?: boolean;
   /** How long QEMU outlives the deletion of its VMI. */
   readonly graceSeconds?: number;
   /** There are no faults, and only operations that must never stop the VM. */
@@ -57,10 +55,10 @@ function listSteps(
       () => `twinrun resize db {"growDisks":{"system":"${pick(12, 15, 18)}Gi"}}`,
       () => `twinrun resize db {"cpus":${pick(2, 4)}}`,
       () => `maintain ${node()}`,
-      () => pick(`drain ${node()}`, "outdate", "upgrade"),
+      () => pick(`drain ${node()}`, "outdate", "new-operator"),
       () => `spec db {"mode":"${pick(...MODES)}"}`,
       () => `twinrun ${pick("pause db", "resume db", "start db", "snapshot db one")}`,
-      () => pick("release", "upgrade", hasMachine ? "delete db" : "heal"),
+      () => pick("release", "new-operator", hasMachine ? "delete db" : "heal"),
       () => `move ${node()}`,
       () =>
         `spec db {"storage":{${pick(storage("first"), storage("second"), `${storage("first")},${storage("second")}`)}}}`,
@@ -136,7 +134,6 @@ export function generateCase(seed: number): TestCase {
     hasVault: random.chance(0.4),
     hasAddedDisk: random.chance(0.4),
     operatorDies: random.chance(0.15),
-    isUpgraded: random.chance(0.2),
     graceSeconds: pick(0, 0, 6),
     hasTpm: seed % 3 === 0,
     isOnline: seed % 5 === 0,

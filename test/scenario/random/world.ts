@@ -11,7 +11,7 @@
  *   replace NODE              a person follows replace-server, and adds a new server of that name
  *   replace-members           a person replaces the etcd members of replaced servers
  *   backup, restore           of the API server's objects, see ../object-backup.ts
- *   upgrade                   the operator is that of the current release
+ *   new-operator              another operator takes the lead
  *   quota                     no new pod is admitted
  *   heal                      all faults and obstacles end
  */
@@ -70,7 +70,6 @@ export class World {
   static async create(setup: Setup): Promise<World> {
     const world = new World(setup);
     const { source, mode = "FaultTolerant", hasVault = false, graceSeconds = 0 } = setup;
-    world.scenario.cluster.release = setup.isUpgraded === true ? "earlier" : "current";
     await world.#runAll(`grace ${graceSeconds}; ${world.nodes.map((node) => `node ${node} pool=x`).join(";")}`);
     if (setup.hasWitness === true) {
       await world.#runAll("node witness");
@@ -180,8 +179,7 @@ export class World {
         return;
       case "restore":
         return this.#restore();
-      case "upgrade":
-        cluster.release = "current";
+      case "new-operator":
         return this.#runAll(this.#hasOperator ? "operator on" : "");
       case "quota":
         cluster.overQuota = "shop/";

@@ -387,8 +387,7 @@ spec:
                       description: "The maximum throttling of a VM that dirties memory faster than it can be replicated,
                         in percent of its run time. If that is not enough, the VM continues
                         unprotected, and the reason of the condition InSync is NotConverging.
-                        Default: no limit while the VM is protected, 95 during a resync, and 50 with
-                        the installation's setting limitSlowdown."
+                        Default: no limit while the VM is protected, and 95 during a resync."
                       type: integer
                       minimum: 0
                       maximum: 95
@@ -408,8 +407,7 @@ spec:
                       description: "If true, clients see nothing until the standby has received all earlier disk writes
                         and has made the flushed ones durable. Writes then do not wait for the
                         standby, and after a blackout either host boots the VM. A change briefly
-                        interrupts the protection. Default: the chart's `guests.durableCommits`;
-                        false on standalone hosts."
+                        interrupts the protection. Default: true."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
@@ -933,14 +931,14 @@ spec:
                           until the standby acknowledges. Closed: dropped. Leased: sent immediately
                           while a periodically renewed lease is valid."
                       tracker:
+                        description: "The dirty-page tracker, which release 0.5.0 requires: none also stands for dirtyLog.
+                          Use tracking.method."
                         type: string
                         enum:
                           - userfaultfd
                           - softDirty
                           - comparison
                           - none
-                        description: "The dirty-page tracker, for clients of earlier releases: none also stands for
-                          dirtyLog. Use tracking.method."
                       tracking:
                         description: How the engine finds dirty pages; absent while no engine reports.
                         type: object
@@ -1386,8 +1384,7 @@ spec:
                         required:
                           - state
                           - volumes
-                        description: What the replica's volumes contain; absent while that is unknown, as with agents of
-                          earlier releases.
+                        description: What the replica's volumes contain; absent while that is unknown.
                       verification:
                         description: The verification of this replica's standby; absent if there was none.
                         type: object
@@ -1550,11 +1547,11 @@ spec:
                           - count
                         description: The last switchover that failed on this replica.
                       checksTrials:
-                        description: Whether the agent checks trial VMIs; absent for agents of earlier releases.
+                        description: Always true. Release 0.5.0 starts no trial VMI without it.
                         type: boolean
                       checksVolumes:
-                        description: Whether the agent can check the volumes of a stopped VM; absent for agents of earlier
-                          releases.
+                        description: Whether the agent can check the volumes of a stopped VM; absent only in a report from
+                          before 0.3.0.
                         type: boolean
                       trial:
                         description: The check of the trial VMI that stands for this standby's successor; absent without
@@ -2127,7 +2124,6 @@ spec:
                       - epoch
                       - syncPercent
                       - outputMode
-                      - tracker
                       - disks
                       - links
                       - takeoversCount

@@ -27,12 +27,9 @@ export const hasLiveInstance = ({ vmi }: PairSide): boolean => vmi !== undefined
 
 export const isSideDown = ({ state }: PairSide): boolean => state.unavailableSinceMs !== undefined;
 
-/** A pending pair has no engines yet. An agent of an earlier release does not stop its engine, which then waits for a QEMU. */
+/** A pending pair has no engines yet. */
 export function hasSideStopped({ notes }: PairView, { report }: PairSide): boolean {
-  if (report === undefined) {
-    return notes.isPending === true;
-  }
-  return report.role === "ended" || (report.power === undefined && report.wantedShape !== undefined);
+  return report === undefined ? notes.isPending === true : report.role === "ended";
 }
 
 /** Lists the sides that a stop still waits for. A standby whose node is down is left out. */

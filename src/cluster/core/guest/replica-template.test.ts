@@ -34,7 +34,7 @@ const first: ReplicaOptions = {
 };
 const second: ReplicaOptions = {
   ...first,
-  vmi: { namespace: "twinrun-guests", name: "web-bbbbbb" },
+  vmi: { namespace: "shop", name: "web-bbbbbb" },
   suffix: "bbbbbb",
   hostname: "node-b",
   shape: "standby",
@@ -94,22 +94,16 @@ describe("the replica template", () => {
     ]);
   });
 
-  test("names networks, Secrets and volumes so that the other namespace finds them", () => {
-    expect(readObjects(one.spec, "networks")).toEqual([{ name: "lan", multus: { networkName: "lan" } }]);
-    expect(readObjects(other.spec, "networks")).toEqual([{ name: "lan", multus: { networkName: "shop/lan" } }]);
+  test("names the replica's own volumes, and the VM's networks and Secrets", () => {
+    expect(readObjects(other.spec, "networks")).toEqual([{ name: "lan", multus: { networkName: "lan" } }]);
     expect(readObjects(other.spec, "volumes")).toEqual([
       { name: "system", dataVolume: { name: "system-aaaaaa" } },
-      { name: "init", cloudInitNoCloud: { secretRef: { name: "web-init-bbbbbb" } } },
+      { name: "init", cloudInitNoCloud: { secretRef: { name: "web-init" } } },
     ]);
   });
 
-  test("only what is in the owner's namespace has an owner", () => {
-    expect(one.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", uid: identity.uid }]);
-    expect(other.metadata.ownerReferences).toBeUndefined();
-  });
-
   test("Velero's plugin neither looks for the owner of a VMI nor restores it", () => {
-    const { metadata } = encodeVmi(buildTemplate({ omitsOwnerReference: true }), first);
+    const { metadata } = encodeVmi(buildTemplate(), first);
     expect(metadata.ownerReferences).toBeUndefined();
     expect(metadata.annotations).toMatchObject({ "cdi.kubevirt.io/velero.isOwned": "true" });
   });
@@ -178,15 +172,6 @@ describe("the replica template", () => {
     expect(policyOf({})).toBeUndefined();
   });
 
-  test("names the Secret of a kernel image as that of its own side", () => {
-    const container = { image: "kernels:1", imagePullSecret: "pull" };
-    const spec = { ...source.spec, domain: { firmware: { kernelBoot: { container } } } };
-    const [one, other] = [first, second].map((side) => encodeVmi(buildTemplate({ source: { ...source, spec } }), side));
-    const path = ["domain", "firmware", "kernelBoot", "container"];
-    expect(readPath(one?.spec, ...path)).toEqual(container);
-    expect(readPath(other?.spec, ...path)).toEqual({ ...container, imagePullSecret: "pull-bbbbbb" });
-  });
-
   test("with a network binding the hook is selected by the interface, not by an annotation", () => {
     const bound = encodeVmi(buildTemplate({ hook: { image: "twinrun/hook", mode: "NetworkBinding" } }), first);
     expect(bound.metadata.annotations).not.toHaveProperty(["hooks.kubevirt.io/hookSidecars"]);
@@ -218,21 +203,13 @@ describe("the memory reserve", () => {
     ["no limit", { resources: { requests: size } }, { requests: size }],
     ["huge pages", { memory: { hugepages: { pageSize: "1Gi" } }, resources: { limits: size } }, { limits: size }],
   ])("with %s leaves the VM's size as it is", (_, domain, resources) => {
-    const { spec } = encodeVmi(
-      buildTemplate({ source: { ...source, spec: { domain } }, raisesMemoryLimit: true }),
-      first,
-    );
+    const { spec } = encodeVmi(buildTemplate({ source: { ...source, spec: { domain } } }), first);
     expect(readObject(spec, "domain", "resources")).toEqual(resources);
     expect(readObject(spec, "domain", "memory")).toMatchObject({ guest: "64Gi", maxGuest: "64Gi" });
   });
 
-  test("is not added to an adopted template, or with the earlier default", () => {
+  test("is not added to an adopted template", () => {
     const template = buildTemplate({ source: { ...source, spec: { domain: { resources: { limits: size } } } } });
-    for (const { spec } of [
-      encodeVmi(template, first),
-      encodeInstance({ ...template, raisesMemoryLimit: true }, first),
-    ]) {
-      expect(readObject(spec, "domain", "resources")).toEqual({ limits: size });
-    }
+    expect(readObject(encodeInstance(template, first).spec, "domain", "resources")).toEqual({ limits: size });
   });
 });

@@ -5,7 +5,6 @@ import type { ObjectMeta } from "../../../api/object-meta.ts";
 import { classifyOvn } from "../../../api/ovn-networks.ts";
 import { parsePin } from "../../../api/pinned-machine.ts";
 import { type Json, asObject } from "../../../lib/json-merge.ts";
-import { type Pod, VERSION_LABEL } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import type { PairView } from "./pair-view.ts";
 import type { InstanceSpec } from "../../../api/kube-types.ts";
@@ -41,19 +40,6 @@ export function decideTranslatedNetworks(
 
 export const readTranslatedNetworks = (pair: Parameters<typeof parseNotes>[0]): readonly string[] =>
   parseNotes(pair)?.translatedNetworks ?? [];
-
-/** Finds why the node cannot host a replica on these translated networks: an agent before 0.3.0 would skip the translation. */
-export function findOldAgentBlocker(
-  node: string,
-  agents: readonly Pod[],
-  [network]: readonly string[] = [],
-): string | undefined {
-  const isOlder = ({ metadata, spec }: Pod): boolean =>
-    spec?.nodeName === node && /^0[.][12][.]/.test(metadata.labels?.[VERSION_LABEL] ?? "");
-  return network !== undefined && agents.some(isOlder)
-    ? `its agent is from an older release, which does not support the OVN network ${network}; wait until it is upgraded`
-    : undefined;
-}
 
 function readPreviousSpec({ pair }: Pick<PairView, "pair">): Json | undefined {
   const { template } = parsePin(pair.metadata.annotations);

@@ -109,6 +109,8 @@ export type Vmi = ObjectHead & {
   readonly outline?: InstanceSummary | undefined;
   /** The guest's memory; cached only for protected guests. */
   readonly memoryBytes?: number | undefined;
+  /** The memory that the VMI requests; cached only for protected guests. */
+  readonly requestedBytes?: number | undefined;
   /** Cached only for protected guests, and of the volumes only those on claims. */
   readonly spec?:
     | Pick<InstanceSpec, "hostname" | "networks" | "volumes" | "tolerations" | "terminationGracePeriodSeconds">

@@ -2,10 +2,8 @@
  * CD-ROMs and read-only disks that the other side imports itself. That keeps them out of the
  * replication link and the recovery points. The engines copy all others; see cluster/core/guest/fetch-notes.ts.
  *
- * Only plain URLs are imported. Replicas from earlier releases are in a shared namespace, where a Secret or claim name
- * could refer to another tenant's object, so only the URL is copied from the template. Claims are not cloned: CDI waits
- * until no pod uses the original, so a running guest would stay unprotected. Nor are they shared, whatever their access
- * modes, because a pod can mount only claims in its own namespace.
+ * Only plain URLs are imported. Claims are not cloned: CDI waits until no pod uses the original, so a running guest would
+ * stay unprotected. Nor are they shared, because the loss of one storage would then end both replicas.
  */
 import { isWritableDisk } from "../../../api/writable-disk.ts";
 import { type Json, readObject, readText, asText, asObjects, asObject } from "../../../lib/json-merge.ts";

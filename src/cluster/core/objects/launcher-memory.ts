@@ -42,4 +42,12 @@ export function planMemoryReserve(spec: InstanceSpec): Json | undefined {
   return { memory: { guest }, resources: isGuaranteed ? { requests: limits, limits } : { limits } };
 }
 
+/** Without a request, KubeVirt derives one from the VM's size. */
+export const readRequestedBytes = (spec: InstanceSpec): number | undefined =>
+  readResource(spec, "requests") ?? parseQuantity(readMemorySize(spec) ?? "");
+
+/** The request of a VMI with the reserve; undefined if the reserve leaves the request as it is. */
+export const findRaisedRequestBytes = (spec: InstanceSpec): number | undefined =>
+  readResource({ domain: planMemoryReserve(spec) }, "requests");
+
 export const addMemoryReserve = (spec: InstanceSpec): Json => mergeJson(spec, { domain: planMemoryReserve(spec) });

@@ -2,7 +2,7 @@
 import { NODE_PROBE_CONTAINER, type NodeReport, parseNodeReport } from "../../../api/node-report.ts";
 import type { Pod } from "./cluster-objects.ts";
 
-/** A node has two agents during an upgrade; the later probe counts. Agents of earlier releases have no report. */
+/** A node has two agents during an upgrade; the later probe counts. */
 export function findNodeReport(node: string, agents: readonly Pod[]): NodeReport | undefined {
   const message = agents
     .filter(({ spec }) => spec?.nodeName === node)

@@ -32,7 +32,7 @@ export function findOperatorOutage(
     return { message, since: health.renewedAt };
   }
   const namespace = findOperatorNamespace(vms);
-  // Version 0.1 does not let users read its Lease, so a failure to read it proves nothing there.
+  // No status names the Lease before an operator has written one, so there is nothing to verify then.
   if (health.tag === "alive" || namespace === undefined) {
     return undefined;
   }

@@ -16,7 +16,7 @@ export type PairSummary = {
   readonly isRedundant: boolean;
   /** The engines use different protocol versions, so the pair cannot sync until one of its agents is replaced. */
   readonly hasProtocolSkew: boolean;
-  /** Last transition time of the InSync condition. */
+  /** Last transition time of the InSync condition, or when the operator has ended the session. */
   readonly syncChangedAt: string | undefined;
   /** Unmet preconditions for removing a side and for a switchover; see switchover-preconditions.ts. */
   readonly failoverBlocker: string | undefined;
@@ -46,14 +46,17 @@ export function summarizePair(pair: PairLike, findVmi: FindVmi = () => undefined
   const latest = listLatestReports(pair);
   const sides = pair.spec?.sides ?? [];
   const primary = latest.find(({ role, node, primaryNode }) => role === "primary" && (primaryNode ?? node) === node);
+  const ending = findEndingSession(pair, primary);
   return {
     guest: pair.metadata.name,
     nodes: sides.map(({ node }) => node),
     primary: primary?.node,
     isRedundant:
-      primary === undefined ? isIdle(pair) : isInSync(primary) && !isStandbyTerminating(pair, primary.node, findVmi),
+      primary === undefined
+        ? isIdle(pair)
+        : isInSync(primary) && ending === undefined && !isStandbyTerminating(pair, primary.node, findVmi),
     hasProtocolSkew: hasProtocolSkew(pair),
-    syncChangedAt: findInSync(primary ?? latest[0])?.lastTransitionTime,
+    syncChangedAt: ending?.at ?? readSyncChangedAt(primary ?? latest[0]),
     failoverBlocker: findUnmetFailoverCondition(primary),
     switchoverBlocker: findUnmetSwitchoverCondition(
       primary,
@@ -113,5 +116,18 @@ function isIdle(pair: PairLike): boolean {
 
 const findInSync = (report: PairReport | undefined): PairReport["conditions"][number] | undefined =>
   report?.conditions.find(({ type }) => type === "InSync");
+
+export const readSyncChangedAt = (report: PairReport | undefined): string | undefined =>
+  findInSync(report)?.lastTransitionTime;
+
+/**
+ * Returns the note of a session that the operator has ended, while the reports still describe that session. A quick resync may
+ * leave no trace in the primary's condition, but only the new session gives the standby all commits.
+ */
+export function findEndingSession(pair: PairLike, primary: PairReport | undefined): GuestNotes["endingSession"] {
+  const note = parseNotes(pair)?.endingSession;
+  const isDurable = listLatestReports(pair).some(({ content }) => content?.hasAllCommits === true);
+  return note?.syncChangedAt === readSyncChangedAt(primary) && !isDurable ? note : undefined;
+}
 
 const isInSync = (report: PairReport): boolean => findInSync(report)?.status === "True";

@@ -45,7 +45,7 @@ function findReboot(observed: Observed<"nowMs">, view: PairView): RebootNote | u
   return findColdTarget(observed, view) ?? reported.toSorted((left, right) => right.term - left.term)[0];
 }
 
-/** An agent that restarted during the switchover, or is of an earlier release, does not report the reboot. */
+/** An agent that restarted during the switchover does not report the reboot. */
 function findColdTarget({ nowMs }: Observed<"nowMs">, view: PairView): RebootNote | undefined {
   const { pair, primary, term } = view;
   if (primary === undefined || !isCold(primary) || pair.spec.mode === "HighAvailability") {

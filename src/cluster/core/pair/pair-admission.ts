@@ -11,7 +11,6 @@ type AdmissionBlocker = { readonly tag: "noPod" } | { readonly tag: "nodeFull"; 
 
 /** Undefined for a pair that is admitted, or can be now. */
 export function findAdmissionBlocker(observed: Observed, view: PairView): AdmissionBlocker | undefined {
-  // Agents of earlier releases start engines at once; the VM is not new any more when they report.
   if (view.notes.isPending !== true || !view.isNew) {
     return undefined;
   }

@@ -3,7 +3,6 @@ import type { FaultStatus } from "../../../api/fault.ts";
 import { listAvoidedNodes } from "./anti-affinity.ts";
 import { findIsolation } from "../faults/component-faults.ts";
 import type { GuestSource } from "../guest/guest-source.ts";
-import { decideTranslatedNetworks, readTranslatedNetworks } from "../guest/translated-networks.ts";
 import { describeReplicaPod } from "../objects/replica-pod.ts";
 import type { PlacementInput, SchedulingInput } from "./placement.ts";
 import { type PlacementRule, resolvePlacement } from "../objects/placement-rule.ts";
@@ -44,10 +43,6 @@ export function encodePlacementInput(
     isolatedForOthers,
     avoided,
     fullNodes,
-    translatedNetworks:
-      observed.pair === undefined
-        ? decideTranslatedNetworks(observed, source.spec)
-        : readTranslatedNetworks(observed.pair),
     ...constraints,
   };
 }

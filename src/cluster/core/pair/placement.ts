@@ -13,7 +13,6 @@ import { readReplicaNodeState } from "../objects/drain-taint.ts";
 import type { NodeState } from "../objects/node-eligibility.ts";
 import { findLabelMismatch, findUntoleratedTaint } from "../objects/node-rules.ts";
 import { prepareTopologyCheck, type PlannedPod } from "../objects/pod-topology.ts";
-import { findOldAgentBlocker } from "../guest/translated-networks.ts";
 import { findProbeBlocker } from "../objects/node-reports.ts";
 import {
   canPair,
@@ -56,7 +55,6 @@ export type PlacementInput = SchedulingInput & {
   readonly saturatedLinks: ReadonlyMap<string, string>;
   /** Nodes at their replica limit, each with a message. */
   readonly fullNodes?: ReadonlyMap<string, string>;
-  readonly translatedNetworks?: readonly string[] | undefined;
   /** Restricts placement to the group's nodes, with the primary on `first`. */
   readonly group?: { readonly name: string; readonly nodes: readonly string[]; readonly first: string } | undefined;
 };
@@ -106,7 +104,6 @@ export function prepareEligibility(input: PlacementInput): Eligibility {
     return (
       blocker ??
       findProbeBlocker(name, input.agents) ??
-      findOldAgentBlocker(name, input.agents, input.translatedNetworks) ??
       findIsolationBlocker(input, name) ??
       findAffinityBlocker(input, name) ??
       input.saturatedLinks.get(name) ??

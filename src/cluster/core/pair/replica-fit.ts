@@ -4,7 +4,6 @@
  */
 import { chooseNextMachine } from "../guest/machine-pinning.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
-import { decideTranslatedNetworks, findOldAgentBlocker } from "../guest/translated-networks.ts";
 import type { ClusterNode } from "../objects/cluster-objects.ts";
 import { canHostStandby } from "../objects/common-machine.ts";
 import { prepareRuleCheck } from "./placement.ts";
@@ -23,20 +22,7 @@ export function findPodBlocker(context: SourceContext, view: PairView, side: Pai
   if (node === undefined || (blocker !== undefined && !isAgentUnavailable)) {
     return `${side.node}: ${blocker ?? ""}`;
   }
-  return (
-    findSideMismatch(context, side) ??
-    findMachineProblem(context, view, node) ??
-    findNetworkProblem(context, view, side)
-  );
-}
-
-function findNetworkProblem(
-  { observed, source }: SourceContext,
-  view: PairView,
-  { node }: PairSide,
-): string | undefined {
-  const blocker = findOldAgentBlocker(node, observed.agents, decideTranslatedNetworks(observed, source.spec, view));
-  return blocker === undefined ? undefined : `${node}: ${blocker}`;
+  return findSideMismatch(context, side) ?? findMachineProblem(context, view, node);
 }
 
 /** The machine is chosen again after a shutdown, and the stored one stays if there is no other. */

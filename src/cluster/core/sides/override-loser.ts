@@ -1,6 +1,6 @@
 /**
  * The loser of an override: the side that was not selected, and may have data that the selected one lacks. Its engine refuses
- * the primary too, but an engine needs a running VMI to do so, and one of an earlier release does not.
+ * the primary too, but an engine needs a running VMI to do so.
  */
 import type { GuestNotes } from "../../../api/notes-schema.ts";
 import { DISCARD_DISKS_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";

@@ -8,17 +8,17 @@ import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, isPoweredOff } from "../../../cluster/core/guest/power-view.ts";
 
-type Request = Observed<"protectedVm" | "settings">;
+type Request = Observed<"protectedVm">;
 
 /** True if the VM is to have the drive at its next boot. Without a request, `hasDrive` stays. */
-function wantsDrive({ protectedVm, settings }: Request, hasDrive: boolean): boolean {
+function wantsDrive({ protectedVm }: Request, hasDrive: boolean): boolean {
   const request = protectedVm.spec.hardware?.cdDrive;
-  return request?.state !== "Absent" && (hasDrive || (request !== undefined && settings.cdImage !== undefined));
+  return request?.state !== "Absent" && (hasDrive || request !== undefined);
 }
 
 /** The note of a new VM that boots under protection. One that is protected live keeps the devices that it has. */
 export const planFirstCdDrive = (observed: Request): GuestNotes["cdDrive"] =>
-  wantsDrive(observed, observed.settings.cdImage !== undefined) ? {} : undefined;
+  wantsDrive(observed, true) ? {} : undefined;
 
 /** Lists the addition or removal of the drive, which needs a restart. */
 export function listCdDriveChanges(observed: Request, { notes }: PairView): readonly string[] {

@@ -49,12 +49,10 @@ export const hasLeftOwnVolumes = ({ protectedVm }: Observed<"protectedVm">, { no
   readDisplacedOrigin(notes) === undefined &&
   !sides.some(({ isVirtualMachine }) => isVirtualMachine);
 
-/** Selects the heir: the replica whose claims the VirtualMachine gets. One in the shared namespace has none that it could use. */
-function findHeir({ protectedVm }: Observed<"protectedVm">, view: PairView): PairSide {
+/** Selects the heir: the replica whose claims the VirtualMachine gets. */
+function findHeir(view: PairView): PairSide {
   const owner = findOwnerSide(view);
-  const peer = peerOf(view, owner);
-  const [preferred, other] = view.hasShutDown ? [owner, peer] : [peer, owner];
-  return preferred.vmiName.namespace === protectedVm.metadata.namespace ? preferred : other;
+  return view.hasShutDown ? owner : peerOf(view, owner);
 }
 
 /** Describes the handover before it happens, because the user's manifest keeps naming the former claims. */
@@ -63,7 +61,7 @@ export function describeHandover(observed: Observed, view: PairView): ProtectedV
   if (source === undefined) {
     return undefined;
   }
-  const heir = findHeir(observed, view);
+  const heir = findHeir(view);
   const given = listClaimVolumes(source);
   const claims = listSideVolumes(source, heir, heir.vmiName.namespace)
     .map(({ claim }, index) => ({ from: claimNameOf(given[index] ?? {}) ?? "", to: claim.name }))
@@ -78,7 +76,7 @@ export function findHandoverWait(context: GuestContext, view: PairView): Handove
   if (!hasLeftOwnVolumes(context.observed, view)) {
     return undefined;
   }
-  const heir = findHeir(context.observed, view);
+  const heir = findHeir(view);
   const blocker = view.hasShutDown ? findStoppedBlocker(context, view, heir) : findRunningBlocker(context, view, heir);
   const step = `the VM has left its VirtualMachine's volumes, so that gets those on ${heir.node}`;
   const message =
@@ -148,7 +146,7 @@ export function planClaimHandover(facts: PairFacts<"context" | "view" | "handBac
   if (handBack === undefined || vm === undefined || isTerminating(vm) || !hasLeftOwnVolumes(observed, view)) {
     return undefined;
   }
-  const heir = findHeir(observed, view);
+  const heir = findHeir(view);
   return isHeirReady(context, view, heir)
     ? { move: { retiredNode: heir.node, ...planStep(context, view, vm, heir) } }
     : undefined;

@@ -27,6 +27,7 @@ import { findVolumeMove } from "./volume-move.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { findMisplacement } from "./misplacement.ts";
 import { viewGroup, findGroupSwitchoverReason, planGroupNote } from "../../../cluster/core/pair/guest-group.ts";
+import { findDurabilityRequest } from "./durable-commits.ts";
 import { planWork } from "./planned-work.ts";
 import { findSubstitute, findReturnRequest, findReplacement, buildReplacementEvent } from "./side-replacement.ts";
 import { shouldAvoidStandby, planEvacuationNote } from "./degraded-nodes.ts";
@@ -62,6 +63,7 @@ export function planTurn(facts: PairFacts<"context" | "view" | "move" | "renewal
     move: move.request,
     renewal: renewal.request,
     returning: misplaced === undefined ? findReturnRequest(context, view) : undefined,
+    durability: findDurabilityRequest(observed, view),
     isTrialFutile: renewal.isTrialFutile,
   });
   return { step: request, settledFor, notes: { turnAt }, findings: { work: message } };

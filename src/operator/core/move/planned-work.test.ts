@@ -60,7 +60,6 @@ function plan(given: Omit<Case, "when">) {
       blocker: maintained.includes(node) ? "in maintenance" : undefined,
     },
     report: {
-      checksTrials: true,
       conditions: [{ type: "QuorumReachable", status: given.isQuorumUnreachable === true ? "False" : "True" }],
       faults: node === given.uplinkDownOn ? [{ ...uplinkDown, node }] : [],
     },

@@ -1,6 +1,6 @@
 /**
  * Queue of planned disruptions, which moves and renewal share: leaving a node that is in maintenance or degraded, moving to other
- * volumes, renewing launchers and hooks, and returning to the preferred node.
+ * volumes, renewing launchers and hooks, turning on durable commits, and returning to the preferred node.
  *
  * Each leaves the guest unprotected until a resync completes, so guests take turns. A guest records when it was queued
  * (turnAt in its pair's notes), and the longest waiter proceeds. Its turn lasts until it is redundant again or cannot
@@ -9,7 +9,7 @@
  *
  *   idle --has an unblocked request--> queued --its turn--> moved --redundant again--> idle
  */
-import { type ClusterNode, REVISION_LABEL, VERSION_LABEL } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type ClusterNode, REVISION_LABEL } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findUnmetFailoverCondition } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { findMaintenance, maintenanceIdOf } from "../../../cluster/core/objects/maintenance.ts";
 import type { PairSummary } from "../../../cluster/core/objects/pair-summary.ts";
@@ -35,11 +35,6 @@ import { hasPodNetwork } from "../../../api/network-blockers.ts";
 /** Time for a write to become visible to other pairs. */
 const SETTLE_MS = 2_000;
 const TURN_TIMEOUT_MS = 600_000;
-/**
- * Moves to other volumes and renewals wait while an agent of this release runs. Its engines may not size a new volume's image, and
- * it lets a new standby's pod attract the VM's traffic.
- */
-const EARLIER_RELEASE = "0.1.0";
 
 type WorkPlan = {
   readonly request?: WorkRequest | undefined;
@@ -61,7 +56,9 @@ export type WorkInput = {
   readonly renewal?: WorkRequest | undefined;
   /** The next step of a return to the preferred node. */
   readonly returning?: WorkRequest | undefined;
-  /** A trial has just failed, or no agent could check one. */
+  /** A new session with durable commits; see durable-commits.ts. */
+  readonly durability?: WorkRequest | undefined;
+  /** A trial has just failed, or the agents are being upgraded. */
   readonly isTrialFutile?: boolean | undefined;
 };
 
@@ -84,7 +81,7 @@ function awaitTurn(observed: Observed, view: PairView, request: WorkRequest): Wo
   if (request.tag === "switchover" && request.isManual === true) {
     return { request, message: request.reason };
   }
-  const turnAt = isFresh(view.notes.turnAt, observed.nowMs)
+  const turnAt = isWithinTurn(view.notes.turnAt, observed.nowMs)
     ? view.notes.turnAt
     : new Date(observed.nowMs).toISOString();
   const before = findEarlier(observed, view, turnAt);
@@ -112,9 +109,10 @@ function findRequest(observed: Observed, view: PairView, input: WorkInput): Work
 }
 
 /**
- * Selects the first of: a move to another node or to other volumes, a renewal, the switch back after a live protection, and the
- * return to the preferred node. Each ends a replica and none is worth the VM's protection, so an outdated standby gets a trial
- * first. Maintenance and failing hardware get none, because their replica is lost in any case.
+ * Selects the first of: a move to another node or to other volumes, a renewal, the switch back after a live protection, the return
+ * to the preferred node, and a new session, which any of the others may make needless. None is worth the VM's protection, so an
+ * outdated standby gets a trial first.
+ * Maintenance and failing hardware get none, because their replica is lost in any case.
  */
 function findOptionalRequest(
   observed: Observed<"protectedVm">,
@@ -122,7 +120,13 @@ function findOptionalRequest(
   standby: PairSide,
   input: WorkInput,
 ): WorkRequest | undefined {
-  return [findRelocation(input), input.renewal, findSwitchBack(observed, view, standby), input.returning]
+  return [
+    findRelocation(input),
+    input.renewal,
+    findSwitchBack(observed, view, standby),
+    input.returning,
+    input.durability,
+  ]
     .filter((request) => request !== undefined)
     .map((request) => (standby.isOutdated && request.tag !== "prepare" ? { ...request, needsTrial: true } : request))
     .find(({ needsTrial }) => needsTrial !== true || input.isTrialFutile !== true);
@@ -205,24 +209,24 @@ function findClusterBlocker(
 function mayRegainRedundancy({ nodes, agents, nowMs }: Observed, other: PairSummary): boolean {
   const isLostNode = (name: string): boolean =>
     isUnavailableFor(readNodeState(name, nodes, agents), nowMs, LOSS_GRACE_MS);
-  return !other.isRedundant && isFresh(other.syncChangedAt, nowMs) && !other.nodes.some(isLostNode);
+  return !other.isRedundant && isWithinTurn(other.syncChangedAt, nowMs) && !other.nodes.some(isLostNode);
 }
 
-const isFresh = (turnAt: string | undefined, nowMs: number): turnAt is string =>
+export const isWithinTurn = (turnAt: string | undefined, nowMs: number): turnAt is string =>
   turnAt !== undefined && elapsedSince(Date.parse(turnAt), nowMs) < TURN_TIMEOUT_MS;
 
 function findEarlier({ others, nowMs }: Observed, { pair }: PairView, turnAt: string): PairSummary | undefined {
   const own = pair.metadata.name;
   return others.find(
     (other) =>
-      isFresh(other.turnAt, nowMs) && (other.turnAt < turnAt || (other.turnAt === turnAt && other.guest < own)),
+      isWithinTurn(other.turnAt, nowMs) && (other.turnAt < turnAt || (other.turnAt === turnAt && other.guest < own)),
   );
 }
 
 /** True while the work that started in this turn is in progress. */
 function holdsTurn({ nowMs }: Observed<"nowMs">, view: PairView, substitute: ClusterNode | undefined): boolean {
   const { primary, notes, isRedundant, hasShutDown } = view;
-  if (!isFresh(notes.turnAt, nowMs) || isRedundant || hasShutDown) {
+  if (!isWithinTurn(notes.turnAt, nowMs) || isRedundant || hasShutDown) {
     return false;
   }
   return primary === undefined || substitute !== undefined || peerOf(view, primary).state.blocker === undefined;
@@ -244,9 +248,7 @@ export function areAgentsUpgrading({ agents, nodes }: Observed<"agents" | "nodes
   const ready = nodes.filter(isNodeReady);
   const names = new Set(ready.map(({ metadata }) => metadata.name));
   const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
-  const list = (label: string): ReadonlySet<unknown> =>
-    new Set(running.map(({ metadata }) => metadata.labels?.[label]));
-  return list(REVISION_LABEL).size > 1 || list(VERSION_LABEL).has(EARLIER_RELEASE);
+  return new Set(running.map(({ metadata }) => metadata.labels?.[REVISION_LABEL])).size > 1;
 }
 
 /** Explains why an upgrade leaves a switchover to the user: it would break connections of the VM or of its group. */

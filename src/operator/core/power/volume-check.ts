@@ -13,9 +13,8 @@ import {
   type VolumeCheckNote,
   type VolumeCheckRequest,
 } from "../../../api/volume-check-request.ts";
-import { elapsedSince } from "../../../lib/elapsed.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
-import { hasExaminedVolumes, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import {
   findOwnerSide,
@@ -25,9 +24,6 @@ import {
   readPower,
 } from "../../../cluster/core/guest/power-view.ts";
 import { needsOpenVolumes } from "../../../cluster/core/guest/snapshot-needs.ts";
-
-/** An engine reads a few blocks of each volume, and its agent reports any change at once. */
-const INSPECTION_MS = 5_000;
 
 /** The check of the owner's disks at the end of the protection. */
 export const buildFinalCheck = ({ protectedVm }: Observed<"protectedVm">, view: PairView): VolumeCheckRequest => ({
@@ -42,9 +38,6 @@ function findCheckNote(view: PairView, request: VolumeCheckRequest): VolumeCheck
 
 export const findCheckResult = (view: PairView, request: VolumeCheckRequest): VolumeCheckNote["state"] =>
   findCheckNote(view, request)?.state;
-
-/** False if the side's agent is of an earlier release, which would boot the VM. */
-export const canCheckVolumes = ({ report }: Pick<PairSide, "report">): boolean => report?.checksVolumes === true;
 
 export function isCheckingVolumes(view: PairView): boolean {
   const { state, cycle } = readPower(view);
@@ -77,11 +70,7 @@ function isCheckable(observed: Observed, view: PairView, node: string): boolean 
   const [side, owner] = [view.sides.find((each) => each.node === node), findOwnerSide(view)];
   const isStopped = readPower(view).stoppedBy !== undefined || isStoppedBySpec(observed);
   return (
-    isStopped &&
-    !needsOpenVolumes(observed) &&
-    side !== undefined &&
-    canCheckVolumes(side) &&
-    (side === owner || isSideDown(owner))
+    isStopped && !needsOpenVolumes(observed) && side?.report !== undefined && (side === owner || isSideDown(owner))
   );
 }
 
@@ -105,7 +94,7 @@ export function planCheckNote(
 ): VolumeCheckNote | undefined {
   if (isCheckingVolumes(view)) {
     const side = view.sides.find(({ node }) => node === request.node);
-    return { request, cycle: readPower(view).cycle, state: side && readInspection(observed, view, side) };
+    return { request, cycle: readPower(view).cycle, state: side && readInspection(view, side) };
   }
   const isBeginning = power?.state === "Running" && readPower(view).state === "Off";
   const staysStopped = power?.stoppedBy !== undefined || isStoppedBySpec(observed);
@@ -113,15 +102,8 @@ export function planCheckNote(
 }
 
 /** Returns the result of this cycle's check. Only a report with the role primary or standby comes from an engine that runs. */
-function readInspection({ nowMs }: Observed<"nowMs">, view: PairView, side: PairSide): VolumeCheckNote["state"] {
+function readInspection(view: PairView, side: PairSide): VolumeCheckNote["state"] {
   const { role = "", power, content } = side.report ?? {};
   const isOfThisCheck = ["primary", "standby"].includes(role) && power?.cycle === readPower(view).cycle;
-  return isOfThisCheck && (content?.isChecked ?? hasSettled(side, nowMs)) ? content?.state : undefined;
+  return isOfThisCheck && content?.isChecked === true ? content.state : undefined;
 }
-
-/** True once a standby of release 0.4.0 has had time to inspect its volumes. It does not report when it is done. */
-const hasSettled = (side: PairSide, nowMs: number): boolean =>
-  side.report?.role === "standby" &&
-  side.report.trouble === undefined &&
-  hasExaminedVolumes(side) &&
-  elapsedSince(Date.parse(side.report.reportedAt), nowMs) >= INSPECTION_MS;

@@ -19,10 +19,6 @@ import { findSideMismatch } from "../../../cluster/core/pair/replica-fit.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { areAgentsUpgrading, findPodNetworkBlocker, listGroupMembers } from "../move/planned-work.ts";
 
-/** False while an agent is of an earlier release: it checks no trial, and its engine refuses a newer QEMU. */
-const canCheckTrials = (observed: Observed<"agents" | "nodes">, { sides }: PairView): boolean =>
-  sides.every(({ report }) => report?.checksTrials === true) && !areAgentsUpgrading(observed);
-
 type Step = {
   readonly request?: WorkRequest;
   /** Why the renewal waits for something that passes by itself. */
@@ -42,7 +38,7 @@ export function planRenewal({ context, view }: PairFacts<"context" | "view">): O
   return {
     renewal: {
       request,
-      isTrialFutile: failure?.isRetryDue === false || !canCheckTrials(observed, view),
+      isTrialFutile: failure?.isRetryDue === false || areAgentsUpgrading(observed),
       awaitsTrial: hasOutdatedStandby && (failure ?? request) !== undefined,
       retainsStandby: hasOutdatedStandby && isRetryBlocked,
     },
@@ -89,9 +85,9 @@ export function findRenewalStep(observed: Observed, view: PairView): Step {
     return step;
   }
   // A new VMI keeps the standby's disks, so a verification would start again, and they would be stale for longer.
-  const unmet = canCheckTrials(observed, view)
-    ? findUnmetVerification(view.primary?.report)
-    : "the upgrade of the agents";
+  const unmet = areAgentsUpgrading(observed)
+    ? "the upgrade of the agents"
+    : findUnmetVerification(view.primary?.report);
   return unmet === undefined ? step : { deferred: `${step.request.reason}: waiting for ${unmet}` };
 }
 

@@ -16,6 +16,7 @@ import { type PairSide, type PairView, peerOf } from "../../../cluster/core/gues
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { encodeTrialVmi, trialNameOf } from "./trial-template.ts";
 import { findCondition, isFinal, isTerminating, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { findRaisedRequestBytes } from "../../../cluster/core/objects/launcher-memory.ts";
 import type { TrialNote } from "../../../api/work-notes.ts";
 import { buildReplicaOptions, buildReplicaTemplate, findHookImage } from "../../../cluster/core/sides/side-template.ts";
 import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
@@ -132,8 +133,16 @@ const isUsable = (observed: Observed, vmi: Vmi, { standby }: TrialNote): boolean
 
 function encodeCreation(context: GuestContext, view: PairView, side: PairSide): Action {
   const options = buildReplicaOptions({ side, shape: "standby" }, new Map());
-  const object = encodeTrialVmi(buildReplicaTemplate(context, view), options, side.vmi?.metadata.uid ?? "");
-  return { tag: "createObject", object };
+  const trial = { standbyUid: side.vmi?.metadata.uid ?? "", growthBytes: sumRequestGrowth(context, view) };
+  return { tag: "createObject", object: encodeTrialVmi(buildReplicaTemplate(context, view), options, trial) };
+}
+
+/** Counts both replicas, because the primary's successor gets no trial. A VirtualMachine's own replica gets no reserve. */
+function sumRequestGrowth({ source }: GuestContext, { sides }: PairView): number {
+  const raised = findRaisedRequestBytes(source.spec) ?? 0;
+  return sides
+    .filter(({ isVirtualMachine }) => !isVirtualMachine)
+    .reduce((sum, { vmi }) => sum + Math.max(0, raised - (vmi?.requestedBytes ?? raised)), 0);
 }
 
 /** Records the failure, and ends the VM's turn. */

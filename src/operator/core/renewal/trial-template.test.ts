@@ -30,14 +30,13 @@ const template: ReplicaTemplate = {
   hook: { image: "twinrun/hook", mode: "Sidecar" },
 };
 const options: ReplicaOptions = {
-  vmi: { namespace: "twinrun-guests", name: "web-bbbbbb" },
-  isSecond: true,
+  vmi: { namespace: "shop", name: "web-bbbbbb" },
   suffix: "bbbbbb",
   hostname: "node-b",
   shape: "standby",
   volumes: new Map(),
 };
-const trial = encodeTrialVmi(template, options, "standby-uid");
+const trial = encodeTrialVmi(template, options, { standbyUid: "standby-uid", growthBytes: 0 });
 
 test("a trial is the standby's machine, on its node", () => {
   const { machine, firmware, cpu } = readObject(encodeVmi(template, options).spec, "domain");
@@ -61,7 +60,6 @@ test("a trial has nothing that belongs to the VM, and reserves little", () => {
   expect(trial.metadata).toMatchObject({
     namespace: "shop",
     annotations: { "twinrun.dev/guest": "web-0a1b2c3d-trial", "twinrun.dev/started-as": "standby" },
-    ownerReferences: [{ kind: "ProtectedVM", name: "web" }],
   });
   expect(trial.metadata.labels).toEqual({
     "twinrun.dev/guest": identity.guest,

@@ -10,6 +10,7 @@ import { macOf, sideName, sideSuffix, trialGuestOf } from "../../../api/guest-na
 import { TRIAL_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { type Json, mergeJson, asObjects, asText, asObject } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
+import { encodeSize } from "../../../lib/size.ts";
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { claimNameOf } from "../../../cluster/core/guest/guest-source.ts";
 import {
@@ -21,7 +22,14 @@ import {
 import { type InstanceSpec, listInstanceInterfaces, listInstanceDisks } from "../../../api/kube-types.ts";
 
 /** KubeVirt adds the overhead of QEMU and the launcher. */
-const REQUESTS: Readonly<Record<string, string>> = { cpu: "100m", memory: "64Mi" };
+const REQUESTS = { cpu: "100m", memoryBytes: 64 * 2 ** 20 };
+
+type Trial = {
+  /** The uid of the VMI which the successor would replace. */
+  readonly standbyUid: string;
+  /** How much more memory the new replicas will request than the present ones. The trial proves that a quota allows it. */
+  readonly growthBytes: number;
+};
 
 /** Its own suffix keeps the name unique if a long name is shortened. */
 export const trialNameOf = ({ namespace, name, uid }: GuestIdentity): ObjectName => ({
@@ -29,21 +37,24 @@ export const trialNameOf = ({ namespace, name, uid }: GuestIdentity): ObjectName
   name: sideName(`${name}-trial`, sideSuffix(uid, "/trial")),
 });
 
-/** `standbyUid` is that of the VMI which the successor would replace. */
-export function encodeTrialVmi(template: ReplicaTemplate, standby: ReplicaOptions, standbyUid: string): ClusterObject {
+export function encodeTrialVmi(
+  template: ReplicaTemplate,
+  standby: ReplicaOptions,
+  { standbyUid, growthBytes }: Trial,
+): ClusterObject {
   const { identity, source } = template;
   const claims = asObjects(source.spec.volumes).filter((volume) => claimNameOf(volume) !== undefined);
   const volumes = new Map(claims.map((each) => [asText(each.name) ?? "", { emptyDisk: { capacity: "16Mi" } }]));
   const replica = encodeVmi(
     { ...template, source: { ...source, labels: { [TRIAL_LABEL]: standbyUid } } },
-    { ...standby, vmi: trialNameOf(identity), isSecond: false, volumes },
+    { ...standby, vmi: trialNameOf(identity), volumes },
   );
   const { metadata, spec = {} } = replica;
   const annotations = { ...metadata.annotations, [vmiAnnotations.guest]: trialGuestOf(identity.guest) };
-  return { ...replica, metadata: { ...metadata, annotations }, spec: encodeTrialSpec(spec, identity) };
+  return { ...replica, metadata: { ...metadata, annotations }, spec: encodeTrialSpec(spec, identity, growthBytes) };
 }
 
-function encodeTrialSpec(spec: InstanceSpec, { uid }: GuestIdentity): Json {
+function encodeTrialSpec(spec: InstanceSpec, { uid }: GuestIdentity, growthBytes: number): Json {
   const interfaces = listInstanceInterfaces(spec).map((device) => ({
     ...device,
     macAddress: macOf(uid, `trial/${asText(device.name) ?? ""}`),
@@ -64,7 +75,7 @@ function encodeTrialSpec(spec: InstanceSpec, { uid }: GuestIdentity): Json {
     domain: {
       cpu: { dedicatedCpuPlacement: null, isolateEmulatorThread: null, numa: null, realtime: null },
       memory: { hugepages: null },
-      resources: { requests: encodeRequests(asObject(spec.domain?.resources?.limits)) },
+      resources: { requests: encodeRequests(asObject(spec.domain?.resources?.limits), growthBytes) },
       firmware: hasEfi ? { bootloader: { efi: { persistent: null } } } : undefined,
       devices: { interfaces, disks },
     },
@@ -72,8 +83,9 @@ function encodeTrialSpec(spec: InstanceSpec, { uid }: GuestIdentity): Json {
 }
 
 /** The limits stay, because a quota may require them and KubeVirt refuses one below the VM's memory. */
-function encodeRequests(limits: Json): Json {
-  const entries = Object.entries(REQUESTS).map(([resource, request]) => {
+function encodeRequests(limits: Json, growthBytes: number): Json {
+  const memory = encodeSize(Math.max(REQUESTS.memoryBytes, growthBytes));
+  const entries = Object.entries({ cpu: REQUESTS.cpu, memory }).map(([resource, request]) => {
     const limit = asText(limits[resource]);
     const isAbove = (parseQuantity(request) ?? 0) > (parseQuantity(limit ?? request) ?? Infinity);
     return [resource, isAbove ? limit : request] as const;

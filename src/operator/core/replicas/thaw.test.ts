@@ -3,7 +3,7 @@ import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import { planThaw } from "./thaw.ts";
 
 const takenOverAtMs = Date.parse("2026-11-28T02:00:00Z");
-const vmiName = { namespace: "twinrun-guests", name: "web-node-b" };
+const vmiName = { namespace: "shop", name: "web-node-b" };
 const seen = (term: number, afterMs: number): object => ({
   takeover: { term, seenAt: new Date(takenOverAtMs + afterMs).toISOString() },
 });

@@ -225,7 +225,7 @@ function planDisk(disk: Disk, requested: number): DiskPlan {
   if (fixed !== undefined && bytes > 0) {
     return { problem: fixed.message };
   }
-  // KubeVirt would resize the disk of a QEMU with an older shim as soon as its claim is expanded.
+  // KubeVirt would resize a disk as soon as its claim is expanded. An engine that reports a size prevents that.
   const unable = claims.find(({ side }, index) => side.isUnresponsive || reports[index]?.bytes === undefined);
   if (unable !== undefined) {
     return { waitsFor: explainUnable(unable.side) };
@@ -254,11 +254,11 @@ function planExpansion(disk: Disk, requested: number): DiskPlan | undefined {
   const [first, second] = disk.sizedClaims
     .filter((claim) => capacityOf(claim) > 0 && promisedBytesOf(claim) < neededFor(claim))
     .map((claim) => requestStorage(claim, neededFor(claim)));
-  // A claim cannot shrink if the other's expansion is refused, and in the shared namespace no tenant's quota limits it.
+  // A claim cannot shrink if the other's expansion is refused.
   return first?.name === short.claim ? { waitsFor, action: { ...first, dryRunFirst: second } } : { waitsFor };
 }
 
 const explainUnable = ({ node, report, isUnresponsive }: PairSide): string =>
   !isUnresponsive && ["protected", "holding"].includes(report?.state ?? "")
-    ? `the replica on ${node} was started by an earlier release; wait for its renewal, or restart the VM`
+    ? `the replica on ${node} has a QEMU whose disks cannot grow; restart the VM`
     : `waiting for the replica on ${node} to run`;

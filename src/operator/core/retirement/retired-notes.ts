@@ -115,9 +115,9 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
     .filter(({ name }) => hasSideSuffix(name, side.suffix))
     .filter((volume) => !attached.some((each) => each.volume.uid === volume.uid))
     .map((volume) => ({ disk: parseDiskName(volume.name), volume }));
-  // These were prepared for a resize or for a move to another namespace, and have never been attached.
+  // These were prepared for a resize, and have never been attached.
   const isPrepared = ({ disk, volume }: DiskVolume): boolean =>
-    isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
+    isRequestedDisk(observed, disk) || isNewerThanRun(view, volume);
   // A claim that is still being restored looks like an empty one.
   const isRestored = (volume: StoredVolume): boolean =>
     isRestoredClaim(view, { claim: volume.claim, dataVolume: observed.findDataVolume(volume) }, { isStandIn: false });

@@ -51,6 +51,6 @@ function mayBeCopied(view: PairView, side: PairSide): boolean {
     : copy === "current";
 }
 
-/** True for an agent before 0.3.0, or a VM that was stopped under one. To wait for its proof would deny all its backups. */
+/** True for the report of a VM that was stopped before 0.3.0. To wait for its proof would deny all its backups. */
 const isUnprovable = ({ report }: PairSide): boolean =>
   report !== undefined && (report.checksVolumes !== true || report.role === "ended");
