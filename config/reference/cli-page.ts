@@ -69,7 +69,7 @@ function toEntry(name: string, { value, short, default: given, required, help }:
 }
 
 function formatPluginCommand(name: CommandName): readonly string[] {
-  const { summary, usage, alias, details, flags, examples, outputs, waits } = COMMANDS[name];
+  const { summary, usage, details, flags, examples, outputs, waits } = COMMANDS[name];
   const defaults: Readonly<Record<string, string | undefined>> = {
     output: code(outputs?.[0] ?? ""),
     wait: waits?.isDefault === true ? "on" : "off",
@@ -81,7 +81,7 @@ function formatPluginCommand(name: CommandName): readonly string[] {
   }));
   return [
     `### ${name}`,
-    formatParagraph(toSentence(summary) + (alias === undefined ? "" : ` Alias: ${code(alias)}.`)),
+    formatParagraph(toSentence(summary)),
     formatBlock(
       "text",
       usage.split(" | ").map((form) => `kubectl twinrun ${name} ${form}`.trim()),
@@ -96,9 +96,9 @@ function formatPluginCommand(name: CommandName): readonly string[] {
 }
 
 function formatProgram(program: ProgramSpec): readonly string[] {
-  const commands = Object.entries(program.commands ?? {}).map(([name, { help, alias }]) => [
+  const commands = Object.entries(program.commands ?? {}).map(([name, { help }]) => [
     code(formatSynopsis(program, name).slice(program.name.length + 1)),
-    toSentence(help) + (alias === undefined ? "" : ` Alias: ${code(alias)}.`),
+    toSentence(help),
   ]);
   const entries = Object.entries(program.flags).map(([name, flag]) =>
     toEntry(name, { ...flag, help: formatFlagHelp(program, name, flag) }),

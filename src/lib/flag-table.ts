@@ -29,7 +29,6 @@ export type SubcommandSpec = {
   /** Flags that no command lists here are accepted by every command. */
   readonly flags?: readonly string[];
   readonly required?: readonly string[];
-  readonly alias?: string;
   readonly help: string;
 };
 

@@ -7,8 +7,7 @@ const TERM_WIDTH_MAX = 36;
 
 export function formatProgramUsage(program: ProgramSpec): string {
   const commands = Object.entries(program.commands ?? {}).map(
-    ([name, { help, alias }]) =>
-      [formatSynopsis(program, name), alias === undefined ? help : `${help} (alias: ${alias})`] as const,
+    ([name, { help }]) => [formatSynopsis(program, name), help] as const,
   );
   const flags = Object.entries(program.flags).map(([name, flag]) => {
     const note = flag.default === undefined ? "" : ` (default: ${flag.default})`;

@@ -63,9 +63,7 @@ export function parseSubcommand<Program extends Required<ProgramSpec>>(
 ): ParsedSubcommand<Program> {
   const { values, positionals } = tokenizeFlags(program.flags, argv, { allowPositionals: true });
   const [commandName = "", ...args] = positionals;
-  const found = Object.entries(program.commands).find(
-    ([name, { alias }]) => commandName === name || commandName === alias,
-  );
+  const found = Object.entries(program.commands).find(([name]) => name === commandName);
   // An empty argument, as from an unset shell variable, must not start the default command.
   if (found === undefined || positionals[0] === "") {
     const names = Object.keys(program.commands).filter((name) => name !== "");

@@ -160,12 +160,7 @@ const readClaim = (volume: Json): string | undefined =>
 function isOriginSide(side: CurrentSide, pair: GuestPairView | undefined, vm: ProtectedVmView): boolean {
   const notes = pair === undefined ? undefined : parseNotes(pair);
   const origin = notes === undefined ? vm.status?.originNode : (notes.origin ?? "");
-  return origin === undefined ? guessIsOrigin(side, vm) : origin === side.node;
-}
-
-/** For the status of an earlier operator, which created the second replica in another namespace. */
-function guessIsOrigin({ vmi }: CurrentSide, vm: ProtectedVmView): boolean {
-  return vmi.namespace === vm.metadata.namespace && (!isAdopted(vm) || vmi.name === virtualMachineNameOf(vm));
+  return origin === side.node;
 }
 
 /** Selects all disks for an OVA, else one. Throws Refused if one of them may be empty on this side. */

@@ -105,8 +105,7 @@ export const ALL_FLAGS: Flags = Object.fromEntries(
   [SHARED_FLAGS, ...Object.values(COMMANDS).map(({ flags }) => flags)].flatMap((flags) => Object.entries(flags)),
 );
 
-export const resolveCommandName = (word = ""): CommandName | undefined =>
-  COMMAND_NAMES.find((name) => name === word || COMMANDS[name].alias === word);
+export const resolveCommandName = (word = ""): CommandName | undefined => COMMAND_NAMES.find((name) => name === word);
 
 /** All flags of a command; its own come first. */
 export const listFlags = (command: CommandName): Flags => ({ ...COMMANDS[command].flags, ...COMMON_FLAGS });

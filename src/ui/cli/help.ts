@@ -41,7 +41,7 @@ export function formatCliHelp(): readonly string[] {
 }
 
 export function formatCommandHelp(name: CommandName): readonly string[] {
-  const { alias, summary, usage, details, flags, examples } = COMMANDS[name];
+  const { summary, usage, details, flags, examples } = COMMANDS[name];
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : ["", title, ...lines];
   return [
@@ -49,7 +49,6 @@ export function formatCommandHelp(name: CommandName): readonly string[] {
     ...details.flatMap((paragraph) => ["", ...wrapWords(paragraph)]),
     "",
     `usage: kubectl twinrun ${[name, usage, "[FLAG...]"].filter((part) => part !== "").join(" ")}`,
-    ...(alias === undefined ? [] : [`alias: ${alias}`]),
     ...section("flags:", formatFlags(name, flags)),
     ...section("global flags:", formatFlags(name, COMMON_FLAGS)),
     "",

@@ -10,7 +10,7 @@ export type ContentView = Pick<ReplicaContent, "state" | "time" | "message" | "h
 /** `content` is undefined while it is unknown. */
 export type ReplicaView = { readonly node: string; readonly content?: ContentView | undefined };
 
-/** An earlier operator reports no replicas, and the report of one that is down may be outdated. */
+/** The content is unknown until the operator reports it, and while the operator is down: its report may be outdated. */
 export function listReplicaViews(vm: ProtectedVmView): readonly ReplicaView[] {
   const replicas = vm.status?.replicas ?? listNodes(vm).map((node) => ({ node }));
   return readOutageMessage(vm) === undefined ? replicas : replicas.map(({ node }) => ({ node }));

@@ -1,6 +1,4 @@
 /** Manifests for Git: objects without server-set fields and one-off request annotations. */
-import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
-import { CHANGING_LABEL } from "../api/console-protocol.ts";
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
 import {
   DISCARD_DISKS_ANNOTATION,
@@ -31,8 +29,6 @@ const OMITTED_KEYS = new Set<string>([
   ...Object.values(lastRequestAnnotations),
   ...Object.values(locationAnnotations),
   ALLOW_DELETE_LABEL,
-  CHANGE_TASK_ANNOTATION,
-  CHANGING_LABEL,
   DISCARD_DISKS_ANNOTATION,
   FULL_RESYNC_ANNOTATION,
   ID_ANNOTATION,

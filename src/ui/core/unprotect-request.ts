@@ -48,14 +48,14 @@ export function encodeUnprotectOptions(
 export const applyUnprotectOptions = (vm: ProtectedVmView, options: UnprotectOptions): ProtectedVmView =>
   mergeJson(vm, encodeUnprotectOptions(vm, options) ?? {}) as ProtectedVmView;
 
-/** The deletion must wait for this step, or an operator of an earlier release would delete the disks. */
+/** The deletion must wait for this step, because only this confirmation proves that the operator will keep the disks. */
 export function decideConversionAccepted(current: ProtectedVmView | undefined): WaitStep {
   if (current === undefined) {
     return { tag: "refused", message: "the ProtectedVM was deleted in the meantime" };
   }
   const name = current.status?.convertsTo;
   return name === undefined
-    ? { tag: "waiting", message: "waiting for the operator to confirm that it keeps the VM, which needs release 0.3.0" }
+    ? { tag: "waiting", message: "waiting for the operator to confirm that it keeps the VM" }
     : { tag: "done", message: name };
 }
 

@@ -11,31 +11,15 @@ export function findVmState(vm: ProtectedVmView): VmState {
   if (status === "Unknown") {
     return "Unknown";
   }
-  return status === "True" ? findReadyState(vm) : findUnreadyState(vm);
+  return status === "True" ? "Protected" : findUnreadyState(vm);
 }
 
-/** Operators up to version 0.2.0 report Ready although the quorum is unreachable. */
-const findReadyState = (vm: ProtectedVmView): VmState =>
-  findVmCondition(vm, "QuorumReachable")?.status === "False" ? "Unprotected" : "Protected";
-
 function findUnreadyState(vm: ProtectedVmView): VmState {
-  const reason = findVmCondition(vm, "Running")?.reason ?? inferRunningReason(vm);
+  const reason = findVmCondition(vm, "Running")?.reason;
   if (reason === "Down" || reason === "Stopped") {
     return reason;
   }
   return reason === "NotReported" ? "Unknown" : "Unprotected";
-}
-
-/** An operator of version 0.1 does not write the condition Running. */
-function inferRunningReason(vm: ProtectedVmView): string | undefined {
-  const reason = findVmCondition(vm, "Ready")?.reason;
-  if (reason === "NotRunning") {
-    const shouldRun = (["Reconciling", "Stalled"] as const).some(
-      (type) => findVmCondition(vm, type)?.status === "True",
-    );
-    return shouldRun ? "Down" : "Stopped";
-  }
-  return reason === "Stalled" && vm.status?.term !== undefined ? "Down" : undefined;
 }
 
 /** Explains why the VM is Down, Stopped or Unknown. */

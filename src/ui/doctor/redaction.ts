@@ -4,7 +4,6 @@
  * It errs on the side of removal: missing data can be requested, but sent data cannot be recalled. It may still miss a
  * secret, as the help of `support-bundle` warns.
  */
-import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
 import { PROBE_KINDS } from "../../api/monitoring.ts";
 import { isJson, type Json } from "../../lib/json-merge.ts";
 import { isSecretName } from "../../lib/secret-names.ts";
@@ -34,7 +33,8 @@ const SECRET_FIELDS = /^(stringData|binaryData|accessCredentials|chpasswd|httpHe
 const COPIES_OF_OBJECTS = [
   "kubectl.kubernetes.io/last-applied-configuration",
   "twinrun.dev/original",
-  CHANGE_TASK_ANNOTATION,
+  // Nothing writes this one any more, but a VirtualMachine may still have it.
+  "twinrun.dev/change",
 ];
 /** Request and response fields of a probe, which may contain passwords or customer data. */
 const PROBE_TEXTS = ["query", "path", "send", "expect"];

@@ -18,13 +18,6 @@ const CLUSTER_PAGES = [
 ] as const;
 const VM_PAGES = ["yaml", "screen", "serial", "points", "change", "check", "export"] as const;
 
-/** Bookmarks of pages that are now part of another. */
-const ALIASES = new Map([
-  ["", "overview"],
-  ["faults", "alerts"],
-  ["incidents", "alerts"],
-]);
-
 export type VmAddress = { readonly namespace: string; readonly name: string };
 export type PageRef =
   | { readonly tag: (typeof CLUSTER_PAGES)[number] }
@@ -48,7 +41,7 @@ export function parsePath(path: string): Route | undefined {
   if (first === "machines" && namespace !== undefined && name !== undefined) {
     return { cluster, page: { tag: VM_PAGES.find((each) => each === last) ?? "machine", namespace, name } };
   }
-  return { cluster, page: { tag: CLUSTER_PAGES.find((each) => each === (ALIASES.get(first) ?? first)) ?? "machines" } };
+  return { cluster, page: { tag: CLUSTER_PAGES.find((each) => each === (first || "overview")) ?? "machines" } };
 }
 
 function decodePart(part: string): string {

@@ -29,7 +29,6 @@ export const VAULT_PROGRAM = {
     stop: { args: ["VM"], flags: ["yes", "force", "give-back", "force-owner"], help: "shut down a VM that runs here" },
     move: { args: ["VM"], flags: ["reason", "yes"], required: ["reason"], help: "move a VM here without data loss" },
     failback: {
-      alias: "return",
       args: ["VM"],
       flags: ["yes", "force", "allow-damaged"],
       help: "send a VM back to its source site, transferring only the changes",

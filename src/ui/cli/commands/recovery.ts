@@ -1,16 +1,7 @@
 /** `recovery`: subcommand dispatch, and the `points` and `report` subcommands. */
 import { type CsvRow, formatCsv } from "../../../lib/csv.ts";
-import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import {
-  readNamespace,
-  readScope,
-  readVm,
-  readVerifiedVms,
-  type Session,
-  CLI_FIELD_MANAGER,
-  type Command,
-} from "../shell/session.ts";
+import { readNamespace, readScope, readVm, readVerifiedVms, type Session, type Command } from "../shell/session.ts";
 import { formatTable } from "../../../lib/table.ts";
 import {
   encodePoint,
@@ -26,29 +17,19 @@ import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { LISTED_POINTS_MAX } from "../../../api/recovery-schemas.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 import { printSiteRecovery, readSiteRecovery, recoverSite } from "./recovery-site.ts";
-import {
-  EXPORTED_SECRET_NAME,
-  CREDENTIALS_TIMEOUT_HINT,
-  CREDENTIALS_PENDING_MESSAGE,
-  listCredentialsAdvice,
-  SITE_NAME,
-  SITE_NAME_RULE,
-} from "../../../api/site-credentials.ts";
-import { findCredentials, requestSiteCredentials } from "../../doctor/site-secret.ts";
-import { waitUntil } from "../shell/follow.ts";
 import { pickFlags, SHARED_FLAGS } from "../shell/command.ts";
 import { printStructured } from "../shell/output.ts";
 
-const RECOVERY_SUBCOMMANDS = ["points", "report", "list", "test", "start", "move", "failback", "credentials"] as const;
+const RECOVERY_SUBCOMMANDS = ["points", "report", "list", "test", "start", "move", "failback"] as const;
 type RecoverySubcommand = (typeof RECOVERY_SUBCOMMANDS)[number];
 
 export const RECOVERY_COMMAND: Command = {
   summary: "show recovery points, test them, and start VMs from them after the loss of a site",
-  usage: "points NAME | report [NAME...] | list | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
+  usage: "points NAME | report [NAME...] | list | test GUEST | start GUEST | move GUEST | failback NAME",
   arguments: { min: 1, max: 100, first: RECOVERY_SUBCOMMANDS, completes: "protectedVm" },
   flags: {
     ...pickFlags("all-namespaces", "since", "output", "no-headers", "at", "uid", "reason", "nodes", "selector"),
-    name: { ...SHARED_FLAGS.name, help: "the name of the new ProtectedVM, or with credentials that of the Secret" },
+    name: { ...SHARED_FLAGS.name, help: "the name of the new ProtectedVM" },
     ...pickFlags("mode", "site", "call-off", "dry-run", "yes", "all", "wait", "timeout"),
   },
   outputs: ["table", "csv", "json", "yaml"],
@@ -76,11 +57,10 @@ export const RECOVERY_COMMAND: Command = {
       "The source site is superseded, and the vault records your name and the reason.",
     "move does the same without data loss, for a VM that still runs at its source site: its disks are copied while it " +
       "runs, then it is stopped and the remaining changes are copied.",
-    "failback (alias: return) sends a VM that was started or moved here back to its source site, with all its data. Only the " +
+    "failback sends a VM that was started or moved here back to its source site, with all its data. Only the " +
       "changes cross the WAN link, mostly while the VM runs. The local copy stays stopped, and nothing is deleted. The " +
       "failback continues in the background; repeat the command to follow it. --call-off cancels it, unless the " +
       "source site already has all data.",
-    "credentials prints the manifest of a Secret with which the site named by --site authenticates to this vault.",
   ],
   examples: [
     { line: "recovery points web", summary: "list the recovery points of web" },
@@ -90,7 +70,6 @@ export const RECOVERY_COMMAND: Command = {
     { line: 'recovery start --all -A --reason "flood"', summary: "all VMs of the lost site" },
     { line: 'recovery move shop/web --reason "new switches"', summary: "before planned work at the other site" },
     { line: "recovery failback web -n shop", summary: "when that site is back" },
-    { line: "recovery credentials --site hamburg > hamburg.yaml", summary: "for kubectl apply at hamburg" },
   ],
   run: runRecovery,
 };
@@ -104,12 +83,11 @@ const SUBCOMMANDS: Readonly<Record<RecoverySubcommand, (session: Session) => Pro
   start: (session) => (session.invocation.switches.has("all") ? recoverSite(session) : startRecovery(session)),
   move: moveRecovery,
   failback: runFailback,
-  credentials: printSiteCredentials,
 };
 
 export async function runRecovery(session: Session): Promise<number> {
   const [argument, ...names] = session.invocation.names;
-  const subcommand = RECOVERY_SUBCOMMANDS.find((each) => each === (argument === "return" ? "failback" : argument));
+  const subcommand = RECOVERY_SUBCOMMANDS.find((each) => each === argument);
   if (subcommand === undefined) {
     const choices = new Intl.ListFormat("en", { type: "disjunction" }).format(RECOVERY_SUBCOMMANDS);
     throw usageError(`recovery takes ${choices}, not ${argument ?? ""}`);
@@ -213,31 +191,4 @@ function printForScripts(session: Session, value: unknown, rows: readonly CsvRow
     terminal.print(header === undefined ? [] : invocation.switches.has("no-headers") ? lines : [header, ...lines]);
   }
   return output !== "table";
-}
-
-/** Prints a Secret for the other site, with credentials issued by this cluster's operator. */
-async function printSiteCredentials(session: Session): Promise<number> {
-  const { invocation, terminal } = session;
-  const site = invocation.texts.get("site") ?? "";
-  if (!SITE_NAME.test(site)) {
-    throw usageError(
-      `recovery credentials needs --site NAME, a name for the other site: ${SITE_NAME_RULE}; found "${site}"`,
-    );
-  }
-  await requestSiteCredentials(session, site, CLI_FIELD_MANAGER);
-  let manifest: object | undefined;
-  await waitUntil(session, {
-    timeoutHint: CREDENTIALS_TIMEOUT_HINT,
-    poll: async () => {
-      manifest = await findCredentials(session, site, invocation.texts.get("name") ?? EXPORTED_SECRET_NAME);
-      return manifest === undefined
-        ? { tag: "waiting", message: CREDENTIALS_PENDING_MESSAGE }
-        : { tag: "done", message: "" };
-    },
-  });
-  terminal.print([encodeOutput(manifest, "yaml")]);
-  for (const line of listCredentialsAdvice(site)) {
-    terminal.log(line);
-  }
-  return 0;
 }

@@ -16,7 +16,6 @@ const FLAGS = {
 } as const;
 
 export const SUPPORT_BUNDLE_COMMAND: Command = {
-  alias: "logs",
   summary: "write a support bundle: objects, events, logs and node facts",
   usage: "[NAME...]",
   arguments: SOME_VMS,

@@ -30,7 +30,6 @@ const FLAGS = {
 } as const;
 
 export const VNC_COMMAND: Command = {
-  alias: "screen",
   summary: "open a VM's VNC console in a viewer",
   usage: "NAME",
   arguments: ONE_VM,

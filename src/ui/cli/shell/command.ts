@@ -105,8 +105,6 @@ type WaitDefaults = {
 };
 
 export type CommandSpec = {
-  /** A former name, which still works. */
-  readonly alias?: string;
   readonly summary: string;
   /** The arguments after the name, as the help shows them. */
   readonly usage: string;

@@ -62,7 +62,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkLiveProtection(cluster, guest),
     ...checkLaterDrain(cluster, guest),
     ...checkMemoryLimit(guest),
-    ...checkHostname(cluster, guest),
+    ...checkHostname(guest),
     ...checkGuestSpec(cluster, guest),
     ...checkChangedBlocks(cluster, guest),
     ...checkEmulation(cluster, guest),

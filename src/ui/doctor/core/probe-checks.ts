@@ -10,17 +10,14 @@ const SMOKE_TEST = "test this node with: kubectl twinrun doctor --smoke-test --n
 
 export function checkNodeReport(report: NodeReport | undefined): readonly Finding[] {
   if (report === undefined) {
-    const message =
-      "not probed: its agent has not started, is of an earlier release, or has an error in the log of node-probe";
+    const message = "not probed: its agent has not started, or has an error in the log of node-probe";
     return [{ level: "unknown", check: "Kernel", message }];
   }
   const { swapBytes, hasSeccompFilter } = report;
   return [
     checkShim(report),
     checkFallbacks(report),
-    swapBytes === 0
-      ? ok("Swap", "none")
-      : note("Swap", `${formatSize(swapBytes)}; safe with every tracker but softDirty, which is not used here`),
+    swapBytes === 0 ? ok("Swap", "none") : note("Swap", `${formatSize(swapBytes)}; safe with every tracker`),
     hasSeccompFilter
       ? note("Seccomp", "containers get a seccomp filter by default, which does not affect the dirty log")
       : ok("Seccomp", "containers get no seccomp filter by default"),
@@ -37,15 +34,9 @@ function checkShim({ shim: { error }, hasSeccompFilter }: NodeReport): Finding {
 }
 
 /** The dirty log depends only on QEMU, so each engine tests it (tracking-checks.ts). */
-function checkFallbacks({ userfaultfd, softDirty, swapBytes }: NodeReport): Finding {
+function checkFallbacks({ userfaultfd }: NodeReport): Finding {
   const message = "QEMU's dirty log needs no kernel feature; the fallback tracker is";
-  if (userfaultfd.error === undefined) {
-    return ok("Kernel", `${message} userfaultfd`);
-  }
-  const softDirtyError = softDirty.error ?? (swapBytes > 0 ? "the node has swap" : undefined);
-  const fallback =
-    softDirtyError === undefined
-      ? `softDirty, which is slow for large VMs (userfaultfd: ${userfaultfd.error})`
-      : `comparison, for VMs up to 1 GiB (userfaultfd: ${userfaultfd.error}; softDirty: ${softDirtyError})`;
-  return note("Kernel", `${message} ${fallback}`);
+  return userfaultfd.error === undefined
+    ? ok("Kernel", `${message} userfaultfd`)
+    : note("Kernel", `${message} comparison, for VMs up to 1 GiB (userfaultfd: ${userfaultfd.error})`);
 }

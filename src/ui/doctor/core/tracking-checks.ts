@@ -2,18 +2,14 @@
 import type { SideStatusView } from "../../../cluster/core/objects/vm-views.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
-const REMEDY =
-  "the dirty log needs this release's shim and a QEMU built with modules; a VM that an earlier release started gets the shim " +
-  "when it is renewed (kubevirt.renewLaunchers) or restarted";
+const REMEDY = "the dirty log needs a QEMU built with modules; restart the VM with one";
 
-/** Agents of earlier releases report only `tracker`. */
-export function checkTracking({ node, tracker, tracking = { method: tracker } }: SideStatusView): readonly Finding[] {
-  const { method, passedOver = [] } = tracking;
+export function checkTracking({ node, tracking }: SideStatusView): readonly Finding[] {
+  const { method = "none", passedOver = [] } = tracking ?? {};
   const reasons = passedOver.length === 0 ? "" : `; skipped: ${passedOver.join("; ")}`;
   switch (method) {
     case "none":
       return reasons === "" ? [] : [failure("Tracking", `${node}: no dirty-page tracker works${reasons}`, REMEDY)];
-    case "softDirty":
     case "comparison":
       return [
         warning(

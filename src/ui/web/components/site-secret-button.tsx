@@ -1,4 +1,4 @@
-/** The button for `kubectl twinrun recovery credentials`. The key is saved as a file and never shown. */
+/** The button that issues credentials for another site. The key is saved as a file and never shown. */
 import { type ReactNode, useState } from "react";
 import {
   EXPORTED_SECRET_NAME,

@@ -6,8 +6,6 @@ import { readText } from "../../../lib/json-merge.ts";
 import type { Feed } from "../live-store.ts";
 import { PageLink, useFeed, useVms } from "../live.tsx";
 import { useRowLimit } from "./row-limit.tsx";
-import { CHANGING_LABEL } from "../../api/console-protocol.ts";
-import type { PageRef } from "../route.ts";
 
 const keyOf = ({ metadata }: ClusterObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
 
@@ -21,10 +19,6 @@ export function useUnprotectedVms(): Feed<ClusterObject> {
     return { ...all, objects: objects.sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1)) };
   }, [all, feed]);
 }
-
-/** The change page restores the saved settings of a VM with an unfinished change. */
-const findProtectPage = ({ metadata: { name, namespace = "", labels } }: ClusterObject): PageRef =>
-  labels?.[CHANGING_LABEL] === undefined ? { tag: "protect" } : { tag: "change", namespace, name };
 
 export function UnprotectedVmTable({ machines }: { readonly machines: readonly ClusterObject[] }): ReactNode {
   const [rows, showAll] = useRowLimit(machines);
@@ -52,7 +46,7 @@ export function UnprotectedVmTable({ machines }: { readonly machines: readonly C
               <td>{readText(machine, "status", "printableStatus") ?? "—"}</td>
               <td className="tw-table__actions">
                 <PageLink
-                  to={findProtectPage(machine)}
+                  to={{ tag: "protect" }}
                   query={{ machine: keyOf(machine) }}
                   aria-label={`Protect ${keyOf(machine)}`}
                   className="pf-v6-c-button pf-m-secondary"
