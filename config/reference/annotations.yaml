@@ -173,9 +173,6 @@ Managed labels:
     hook:
       - plugin
       - On a VMI that an earlier release started with `hook.mode=Plugin`. New replicas do not inherit it.
-    changing:
-      - TEXT
-      - On a VirtualMachine whose protection an older console ended for a hardware change.
     recovery-test:
       - TEXT
       - On the pod of a recovery test. The NetworkPolicy that isolates the test selects it.
@@ -272,7 +269,7 @@ Managed annotations:
       - On a stopped VirtualMachine whose protection is ending. The run strategy that it gets back if it is started meanwhile.
     change:
       - JSON
-      - On a VirtualMachine. The protection settings that an older console saved for a hardware change.
+      - On a VirtualMachine. The protection settings that a console before 0.3.0 saved for a hardware change. Twinrun ignores it.
     protected-vm:
       - NAMESPACE/NAME
       - On a VMI. Its ProtectedVM.

@@ -18,7 +18,6 @@ const nodeReport = struct({
   /** Loading the shim into a process, attaching to it, and reading and writing that process's memory. */
   shim: probeResult,
   userfaultfd: probeResult,
-  softDirty: probeResult,
   swapBytes: counter(),
   /** Whether a container that requests no seccomp profile gets one, as with kubelet's seccompDefault. */
   hasSeccompFilter: z.boolean(),

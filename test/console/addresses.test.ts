@@ -27,11 +27,7 @@ test("every route survives a round trip through its URL, with any cluster name",
     })),
   ];
   expect(routes.map(formatRoutePath).map(parsePath)).toEqual(routes);
-  expect(["", "/faults", "/incidents"].map((path) => parsePath(`/berlin${path}`)?.page.tag)).toEqual([
-    "overview",
-    "alerts",
-    "alerts",
-  ]);
+  expect(parsePath("/berlin")?.page.tag).toBe("overview");
   expect(parsePath("/")).toBeUndefined();
   expect(parsePath("/berlin/nothing/%zz")).toEqual({ cluster: "berlin", page: { tag: "machines" } });
 });

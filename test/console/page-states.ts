@@ -49,17 +49,6 @@ const withWeb =
     changeSample(api, "ProtectedVM", "web", { status });
   };
 
-/** An older console has ended web's protection for a hardware change. */
-function withUnfinishedChange(api: FakeApiServer): void {
-  const web = findSample(api, "ProtectedVM", "web");
-  const protection = { name: "web", uid: "shop/web", labels: {}, annotations: {}, spec: readObject(web, "spec") };
-  const annotations = {
-    "twinrun.dev/change": JSON.stringify({ fields: { memory: "8Gi" }, isChanged: true, protection }),
-  };
-  changeSample(api, "VirtualMachine", "web", { metadata: { annotations, labels: { "twinrun.dev/changing": "true" } } });
-  api.remove(web);
-}
-
 function withVault(api: FakeApiServer): void {
   api.put(
     ...buildVaultVms(now()).map((vm) => ({ ...vm, apiVersion: "", kind: "VaultVm", metadata: { name: vm.uid } })),
@@ -320,9 +309,9 @@ const clusterStates = {
   },
   alerts: { path: "alerts", expectedText: "critical incident" },
   "alerts-none": { path: "alerts", arrange: withNothing, expectedText: "No alert is open." },
-  "incidents-question": { path: "incidents", act: pressing("Acknowledge"), expectedText: "Acknowledge node/node-a?" },
+  "incidents-question": { path: "alerts", act: pressing("Acknowledge"), expectedText: "Acknowledge node/node-a?" },
   "incidents-no-watchdog": {
-    path: "incidents",
+    path: "alerts",
     arrange: withNothing,
     expectedText: /^There is no watchdog in namespace twinrun/,
   },
@@ -332,7 +321,7 @@ const clusterStates = {
     arrange: withNothing,
     expectedText: "Kubernetes keeps events for an hour, and there are none.",
   },
-  doctor: { path: "doctor", expectedText: /the fallback tracker is softDirty/ },
+  doctor: { path: "doctor", expectedText: /the fallback tracker is comparison/ },
   "doctor-bundle": { path: "doctor", act: pressing("Support bundle"), expectedText: /^Secrets are never read/ },
   "doctor-forbidden": {
     path: "doctor",
@@ -490,11 +479,6 @@ const formStates = {
       hardware: { phase: "RestartRequired", message: "8Gi of memory takes effect at the next restart" },
     }),
     expectedText: "Restart now",
-  },
-  "change-unprotected": {
-    path: "machines/shop/web/change",
-    arrange: withUnfinishedChange,
-    expectedText: "Restart and protect",
   },
 } satisfies Record<string, PageState>;
 

@@ -43,7 +43,7 @@ const buildVm = ({ name, namespace, status, mode = "FaultTolerant" }: VmOptions)
     },
   }) as FakeObject;
 
-const side = (node: string): Json => ({ node, vmi: { namespace: "twinrun-guests", name: `web-${node}` } });
+const side = (node: string): Json => ({ node, vmi: { namespace: "shop", name: `web-${node}` } });
 
 const lostNode = (nowMs: number, minutes: number, repaired?: number): Json => ({
   node: "node-a",
@@ -162,7 +162,7 @@ function buildStalled({ nowMs }: Moment): Json {
 }
 
 const buildOff = ({ nowMs }: Moment): Json => ({
-  conditions: [condition("Ready", "False", ago(nowMs, 190), "NotRunning", "the guest has shut itself down")],
+  conditions: [condition("Running", "False", ago(nowMs, 190), "Stopped", "the guest has shut itself down")],
   power: { phase: "Stopped", message: "the guest has shut itself down" },
 });
 
@@ -336,7 +336,7 @@ export function buildPairOfWeb(moment: Moment): readonly FakeObject[] {
       { spec: { sides: replicas }, status: { sides } },
     ),
     eventOf("GuestPair", metadata, "both sides are connected"),
-    eventOf("VirtualMachineInstance", { name: "web-node-c", namespace: "twinrun-guests" }, "the instance has started"),
+    eventOf("VirtualMachineInstance", { name: "web-node-c", namespace: "shop" }, "the instance has started"),
   ];
 }
 

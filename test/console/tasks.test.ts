@@ -170,18 +170,6 @@ describePages("tasks in the console", (browser) => {
     expect(errors).toEqual([]);
   });
 
-  test("a VM that an older console left in a hardware change is protected again with its settings", async () => {
-    const { api } = browser();
-    const { spec } = parseProtectedVm(findSample(api, "ProtectedVM", "web"), "before");
-    const { page } = await openState(browser(), "change-unprotected");
-    await page.getByRole("link", { name: "Virtual machines" }).first().click();
-    await page.getByRole("link", { name: "Protect shop/web" }).click();
-    await confirm(page, "Restart and protect");
-    await waitForCondition(() => listChanges(api).length === 2);
-    expect(JSON.stringify(findSample(api, "VirtualMachine", "web").metadata)).not.toContain("twinrun.dev/chang");
-    expect(parseProtectedVm(findSample(api, "ProtectedVM", "web"), "after").spec).toEqual(spec);
-  });
-
   test("a failback starts after the VM's name is typed, and can be cancelled", async () => {
     const { api } = browser();
     const { page, errors } = await openState(browser(), "points-failback");
@@ -232,15 +220,13 @@ describePages("tasks in the console", (browser) => {
     expect(errors).toEqual([]);
   });
 
-  test("a superseded VM's policy can be removed only if the installation retains that default", async () => {
+  test("a superseded VM's policy can be removed only with the override", async () => {
     const { api } = browser();
     const { page, errors } = await openState(browser(), "points");
     const superseded = condition("RecoveryPointFresh", "False", ago(Date.now(), 1), "Superseded", "it runs elsewhere");
     changeSample(api, "ProtectedVM", "web", { status: { conditions: [superseded] } });
     await page.getByRole("button", { name: "Stop sending points", disabled: true }).waitFor();
-    const metadata = { namespace: "twinrun", name: "twinrun-defaults" };
-    const record = { apiVersion: "v1", kind: "ConfigMap", metadata, data: { values: '{"vault.guardGiveBack":false}' } };
-    api.put(record);
+    changeSample(api, "ProtectedVM", "web", { metadata: { annotations: { "twinrun.dev/return": "abandon" } } });
     await page.getByRole("button", { name: "Stop sending points", disabled: false }).click();
     await fill(page, "Type web to confirm", "web");
     await page.keyboard.press("Enter");
@@ -350,7 +336,7 @@ describePages("tasks in the console", (browser) => {
       commands.push(query.getAll("command").slice(2, -1).join(" "));
       fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() });
     };
-    const { page } = await browser().openPage("incidents");
+    const { page } = await browser().openPage("alerts");
     await confirm(page, "Acknowledge");
     await confirm(page, "Send a test notification");
     await see(page, "accepted it: notify test");

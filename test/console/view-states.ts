@@ -55,7 +55,7 @@ export const viewStates = {
     },
     expectedText: "load/vm-11",
   },
-  "faults-forbidden": { path: "faults", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },
+  "faults-forbidden": { path: "alerts", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },
   "activity-forbidden": {
     path: "activity",
     arrange: withoutMachines,
@@ -63,7 +63,7 @@ export const viewStates = {
   },
   "activity-of-one": { path: "activity?text=web", arrange: withPair, expectedText: "Events of shop/web" },
   "incidents-in-advance": {
-    path: "incidents",
+    path: "alerts",
     act: clicking("Acknowledge in advance"),
     expectedText: "Acknowledge an incident before it is open?",
   },

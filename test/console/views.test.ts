@@ -175,7 +175,7 @@ describePages("the console's views", (browser) => {
     expect(await page.locator(".tw-details dd").allInnerTexts()).toEqual(
       expect.arrayContaining([
         ...["FaultTolerant", "VirtualMachine web", "4", "rack=1", "tills", "500 ms of silence"],
-        "node-b (VirtualMachineInstance twinrun-guests/web-node-b)",
+        "node-b (VirtualMachineInstance shop/web-node-b)",
       ]),
     );
     const requested = api.requests.filter(({ path }) => path.includes("/guestpairs"));
@@ -213,7 +213,7 @@ describePages("the console's views", (browser) => {
       commands.push(query.getAll("command").slice(2, -1).join(" "));
       fakeWatchdog(socket, query.getAll("command"), now());
     };
-    const { page } = await browser().openPage("incidents", {}, FAILED_REQUEST_LOG);
+    const { page } = await browser().openPage("alerts", {}, FAILED_REQUEST_LOG);
     await press(page, "Acknowledge in advance");
     const submit = page.getByRole("dialog").getByRole("button", { name: "Acknowledge" });
     await fill(page, "Incident", "node/node-d");
@@ -232,7 +232,7 @@ describePages("the console's views", (browser) => {
     browser().api.onStream = (_kind, query) => (socket) => {
       fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() - 3_600_000 });
     };
-    const { page } = await browser().openPage("incidents");
+    const { page } = await browser().openPage("alerts");
     expect(await page.getByRole("alert").innerText()).toMatch(/^The watchdog has not written/);
   });
 

@@ -292,11 +292,7 @@ const policies = [
 ];
 
 test("doctor", () => {
-  const workloads = healthyWorkloads.map((each) =>
-    each.metadata.name === "twinrun-quorum" ? buildWorkload("quorum", { args: ["--store=lease:twinrun"] }) : each,
-  );
   const facts = buildClusterFacts({
-    workloads: known(workloads),
     nodes: known([buildNode("node-a"), buildNode("node-b", { ready: "False" }), buildNode("node-c")]),
     pods: known([
       buildPod("agent", "node-a"),

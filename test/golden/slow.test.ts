@@ -24,7 +24,7 @@ let api: FakeApiServer;
 
 const sides = {
   primary: { node: "node-b", vmi: { namespace: "shop", name: "web" } },
-  standby: { node: "node-c", vmi: { namespace: "twinrun-guests", name: "web" } },
+  standby: { node: "node-c", vmi: { namespace: "shop", name: "web" } },
 };
 const putVm = (
   name: string,

@@ -102,7 +102,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
     directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
     plane = await startControlPlane({ findsServicesByName: true, with: ["kube-controller-manager"] });
     admin = Cluster.fromKubeconfig(plane.kubeconfigPath);
-    for (const name of [systemNamespace, "twinrun-guests", "shop", "kubevirt"]) {
+    for (const name of [systemNamespace, "shop", "kubevirt"]) {
       await admin.create({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
     }
     await installKinds();
@@ -393,7 +393,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
     async () => {
       const kubeconfig = await writeUser("alice");
       const serial = startCommand(kubeconfig, "serial", "web", "-n", "shop");
-      const proxy = startCommand(kubeconfig, "screen", "web", "-n", "shop", "--proxy-only");
+      const proxy = startCommand(kubeconfig, "vnc", "web", "-n", "shop", "--proxy-only");
       const ended = [serial, proxy].map(({ child }) => new Promise((resolve) => child.once("exit", resolve)));
       await until("the serial console is shown", () => serial.output().includes("shop/web-node-a console"));
       expect(serial.output()).toContain("Press Ctrl+] to leave");

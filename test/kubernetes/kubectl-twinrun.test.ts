@@ -195,7 +195,7 @@ async function createInstallation(): Promise<void> {
   await createNode("node-a");
   await createNode("node-b");
   await createWorkload("deployments", "operator", ["operator", "--hook-mode=Sidecar"], replicas(2));
-  await createWorkload("deployments", "quorum", ["quorum", "--store=lease:twinrun"], replicas(2));
+  await createWorkload("deployments", "quorum", ["quorum", "--store=etcd:https://192.0.2.9:2379"], replicas(2));
   const agents = { desiredNumberScheduled: 2, numberReady: 2, currentNumberScheduled: 2, numberMisscheduled: 0 };
   await createWorkload("daemonsets", "agent", ["agent"], agents);
   await createPod("twinrun-agent-a", "agent", "node-a");
@@ -288,7 +288,7 @@ async function readMark(node: string): Promise<string> {
       symlinkSync(join(root, `src/main/${name}.sh`), join(bin, name));
     }
     kubelet = await startKubelet();
-    for (const name of ["shop", "twinrun", "twinrun-guests", "kubevirt"]) {
+    for (const name of ["shop", "twinrun", "kubevirt"]) {
       await send("POST", "/api/v1/namespaces", { metadata: { name } });
     }
   }, startMsMax);
@@ -427,7 +427,7 @@ async function readMark(node: string): Promise<string> {
       });
       expect(await twinrun("recovery", "restart", "web")).toMatchObject({
         status: 2,
-        stderr: expect.stringMatching(/points.*credentials.*restart/),
+        stderr: expect.stringMatching(/points.*failback.*restart/),
       });
       const policies = "/apis/twinrun.dev/v1alpha1/drpolicies";
       await send("POST", policies, buildDrPolicy());
@@ -651,7 +651,7 @@ async function readMark(node: string): Promise<string> {
     test("doctor finds no failures, and warns of suboptimal settings", async () => {
       const { out, status } = await twinrun("doctor", "-o", "wide");
       expect({ status, failures: out.match(/FAIL.*/g) }).toEqual({ status: 0, failures: null });
-      expect(out).toMatch(/WARN {2}QuorumStore:/);
+      expect(out).toMatch(/ok {4}QuorumStore:/);
       expect(out).toMatch(/ok {4}NodeFit:/);
       expect(out).toMatch(/WARN {2}QuorumPlaces: .*node-a.*node-b/);
       expect(out).toMatch(/ok {4}HookAdmission: .*Sidecar/);
@@ -743,7 +743,7 @@ async function readMark(node: string): Promise<string> {
     test("support-bundle creates a tar of objects, events and logs, without any secret", async () => {
       const directory = mkdtempSync(join(tmpdir(), "twinrun-bundle-"));
       try {
-        const created = await twinrun("logs", "-f", join(directory, "a.tar"));
+        const created = await twinrun("support-bundle", "-f", join(directory, "a.tar"));
         expect(created).toMatchObject({ status: 0, out: "" });
         const tar = (...args: string[]): string => spawnSync("tar", args, { cwd: directory, encoding: "utf8" }).stdout;
         const names = tar("-tf", "a.tar").trimEnd().split("\n");

@@ -11,7 +11,6 @@ import { PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./p
 import { PAGE_BYTES, planLayout } from "./ram-blocks.ts";
 import { SHIM_LINK } from "./shim-layout.ts";
 import { openShim } from "./shim.ts";
-import { hasSoftDirty } from "./soft-dirty-tracker.ts";
 import { openOwnUserfaultfd, registerUserfaultRange } from "./userfaultfd.ts";
 
 /** Rejects if the probe itself cannot run, which is no evidence against the node. */
@@ -19,7 +18,6 @@ export async function probeNode(shimPath: string): Promise<NodeReport> {
   return {
     shim: await probeShim(shimPath),
     userfaultfd: attempt(trackOwnPage),
-    softDirty: hasSoftDirty() ? {} : { error: "the kernel does not set soft-dirty bits" },
     swapBytes: readProcField("/proc/meminfo", "SwapTotal") * 1024,
     hasSeccompFilter: readProcField("/proc/self/status", "Seccomp") !== 0,
   };

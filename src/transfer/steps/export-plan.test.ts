@@ -17,7 +17,7 @@ import { known, type Known } from "../../lib/known.ts";
 import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const first = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
-const second = { node: "node-b", vmi: { namespace: "twinrun-guests", name: "web-abcdef" } };
+const second = { node: "node-b", vmi: { namespace: "shop", name: "web-abcdef" } };
 
 type Report = { readonly role: string; readonly term: number; readonly primaryNode?: string };
 
@@ -147,8 +147,9 @@ const machine = {
     },
   },
 };
-const vm = buildVmView({ spec: { virtualMachineTemplate: { spec: machine } } });
-const adopted = buildVmView();
+const status = { originNode: "node-a" };
+const vm = buildVmView({ spec: { virtualMachineTemplate: { spec: machine } }, status });
+const adopted = buildVmView({ status });
 const list = (side: Omit<CurrentSide, "isRunning">, of: ProtectedVmView, pair?: GuestPairView): readonly string[] =>
   listGuestDisks({ vm: of, pair, side: { ...side, isRunning: true }, machine }).map(
     ({ disk, namespace, claim }) => `${disk} ${namespace}/${claim}`,
@@ -161,25 +162,15 @@ describe("the volumes of its disks", () => {
     expect(list(first, vm)).toEqual([`system shop/system-${suffixA}`, "data shop/archive"]);
   });
 
-  test("on the other side all were made", () => {
-    expect(list(second, vm)).toEqual([
-      `system twinrun-guests/system-${suffixB}`,
-      `data twinrun-guests/data-${suffixB}`,
-    ]);
-  });
-
-  test("a tenant exports the second replica's volumes, not the stale originals in the same namespace", () => {
-    const own = { ...second, vmi: { ...second.vmi, namespace: "shop" } };
-    const reported = { ...vm, status: { ...vm.status, originNode: "node-a" } };
-    expect(list(own, reported)).toEqual([`system shop/system-${suffixB}`, `data shop/data-${suffixB}`]);
-    expect(list(first, reported)).toContain("data shop/archive");
+  test("on the other side all were made, and the stale originals are not exported", () => {
+    expect(list(second, vm)).toEqual([`system shop/system-${suffixB}`, `data shop/data-${suffixB}`]);
   });
 
   test("of an adopted VirtualMachine they are its own", () => {
     expect(list(first, adopted)).toEqual(["system shop/web-system", "data shop/archive"]);
   });
 
-  test("a side that replaced a lost one was never the origin, whatever its namespace", () => {
+  test("a side that replaced a lost one was never the origin", () => {
     const pair = buildPair(
       [
         { role: "primary", term: 5 },
@@ -190,9 +181,10 @@ describe("the volumes of its disks", () => {
     expect(list(first, vm, pair)).toEqual([`system shop/system-${suffixA}`, `data shop/data-${suffixA}`]);
   });
 
-  test("without access to the notes, the replacement of an adopted VirtualMachine is recognized by its name", () => {
-    const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${suffixB}` } };
-    expect(list(replacement, adopted)).toEqual([`system shop/system-${suffixB}`, `data shop/data-${suffixB}`]);
+  test("without access to the notes, the status shows that the origin was replaced", () => {
+    const replaced = buildVmView({ status: { originNode: "" } });
+    const replacement = { node: "node-a", vmi: { namespace: "shop", name: `web-${suffixB}` } };
+    expect(list(replacement, replaced)).toEqual([`system shop/system-${suffixB}`, `data shop/data-${suffixB}`]);
   });
 
   test("a read-only one is exported only from the side it was started from, because the other may have zeros", () => {

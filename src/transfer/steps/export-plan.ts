@@ -16,7 +16,6 @@ import {
   type ProtectedVmView,
 } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
-import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { readFirmwareSettings } from "../../api/firmware-settings.ts";
 import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 import { isRestoring } from "../../api/snapshot-request.ts";

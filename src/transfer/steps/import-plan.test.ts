@@ -432,10 +432,7 @@ describe("refused", () => {
   });
 });
 
-test.each([
-  [{}, "sata", "e1000e"],
-  [{ detectWindowsDisks: false }, "virtio", "virtio"],
-])("with the defaults %j, a Windows disk without an OVF gets %s and %s", (defaults, diskBus, nicModel) => {
+test("a Windows disk without an OVF gets sata and e1000e", () => {
   const invocation = parseCommandLine([
     "import",
     "a.qcow2",
@@ -447,6 +444,6 @@ test.each([
     "2Gi",
   ]);
   const traits = [{ isWindows: true, needsEfi: false, mayBoot: true, sectorBytes: 512 } as const];
-  const inputs = { namespace: "shop", machine: undefined, template: {}, traits, defaults };
-  expect(parseImportSpec(invocation, inputs)).toMatchObject({ diskBus, nicModel });
+  const inputs = { namespace: "shop", machine: undefined, template: {}, traits };
+  expect(parseImportSpec(invocation, inputs)).toMatchObject({ diskBus: "sata", nicModel: "e1000e" });
 });

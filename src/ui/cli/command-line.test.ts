@@ -17,10 +17,10 @@ describe("a valid command line", () => {
     { line: "doctor -h", command: "help", names: ["doctor"] },
     { line: "help doctor", command: "help", names: ["doctor"] },
     { line: "vnc web", command: "vnc", names: ["web"] },
-    { line: "screen web --proxy-only", command: "vnc", names: ["web"] },
+    { line: "vnc web --proxy-only", command: "vnc", names: ["web"] },
     { line: "support-bundle", command: "support-bundle" },
-    { line: "logs --tail 5", command: "support-bundle" },
-    { line: "logs --help", command: "help", names: ["support-bundle"] },
+    { line: "support-bundle --tail 5", command: "support-bundle" },
+    { line: "support-bundle --help", command: "help", names: ["support-bundle"] },
     { line: "version --client", command: "version" },
     { line: "status web -o=json -n=shop", command: "status", names: ["web"] },
   ])("$line", ({ line, command, names = [] }) => {
@@ -28,7 +28,7 @@ describe("a valid command line", () => {
   });
 
   test("its values are typed", () => {
-    const { texts, numbers, switches, negated } = parse("logs -n shop --since 2h --tail 50 -A");
+    const { texts, numbers, switches, negated } = parse("support-bundle -n shop --since 2h --tail 50 -A");
     expect(texts.get("namespace")).toBe("shop");
     expect(Object.fromEntries(numbers)).toEqual({ since: 7_200_000, tail: 50 });
     expect([...switches]).toEqual(["all-namespaces"]);
@@ -49,7 +49,7 @@ describe("an invalid command line gets an error that names the argument and the 
     { line: "version a", message: [] },
     { line: "status -o html", message: "--output of status must be table or wide or json or yaml or name, not html" },
     { line: "switchover web --timeout soon", message: ["--timeout", "500ms", "30s", "5m", "soon"] },
-    { line: "logs --tail all", message: ["--tail", "all"] },
+    { line: "support-bundle --tail all", message: ["--tail", "all"] },
     { line: "status --namespace=", message: "--namespace" },
     { line: "status -n", message: "argument missing" },
   ])("$line", ({ line, message }) => {
@@ -59,7 +59,7 @@ describe("an invalid command line gets an error that names the argument and the 
 });
 
 describe("the ProtectedVM of a command line", () => {
-  const draft = (line: string) => parseDraft(parse(line), "shop", { nodes: undefined, switchesBack: false });
+  const draft = (line: string) => parseDraft(parse(line), "shop");
 
   test("has only the given settings", () => {
     expect(draft("protect web --nodes node-a,node-b --detection-timeout 1s --allow-restart").object).toEqual({

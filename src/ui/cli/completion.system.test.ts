@@ -28,7 +28,7 @@ describe("completion candidates", () => {
     { line: "scr", next: [] },
     { line: "screen web --vie", next: ["--viewer"] },
     { line: "logs -f ", next: ["files"] },
-    { line: "recovery ", next: ["points", "report", "list", "test", "start", "move", "failback", "credentials"] },
+    { line: "recovery ", next: ["points", "report", "list", "test", "start", "move", "failback"] },
     { line: "switchover web --timeout ", next: [] },
   ])("$line", ({ line, next }) => {
     expect(suggest(line)).toEqual(next);

@@ -186,14 +186,6 @@ describe("of the cluster", () => {
       message: [],
     },
     {
-      when: "leases",
-      facts: instead("quorum", { args: ["--store", "lease:twinrun"] }),
-      level: "warning",
-      check: "QuorumStore",
-      message: "API",
-      remedy: /quorum.store=pair/,
-    },
-    {
       when: "a store that cannot be told",
       facts: instead("quorum", {}),
       level: "unknown",
@@ -401,7 +393,7 @@ describe("of a node", () => {
       remedy: /kubectl logs -n twinrun/,
     },
     {
-      when: "its agent is of a release without the probe",
+      when: "its agent has no result of the probe",
       node: {},
       facts: {
         pods: known([{ ...buildPod("agent", "node-a"), status: { conditions: [{ type: "Ready", status: "True" }] } }]),
@@ -456,9 +448,7 @@ describe("of a node", () => {
 
   test.each([
     [{}, "userfaultfd"],
-    [{ userfaultfd }, ["softDirty", "userfaultfd: EPERM"]],
-    [{ userfaultfd, swapBytes: 4096 }, ["comparison", "softDirty: the node has swap"]],
-    [{ userfaultfd, softDirty: { error: "no bits" } }, ["comparison", "softDirty: no bits"]],
+    [{ userfaultfd }, ["comparison", "userfaultfd: EPERM"]],
   ])("has the fallback tracker that its probe found, whatever its version: %j", (report, message) => {
     expect(checkProbed(report).find(({ check }) => check === "Kernel")?.message).toEqual(textWith(message));
     expect(listProblems(checkProbed(report))).toEqual([]);
@@ -780,14 +770,14 @@ describe("of a ProtectedVM", () => {
         pair: known({
           ...buildPairOn("web", {}),
           status: {
-            sides: [{ ...buildReportedSide("node-a", buildReport()), tracker: "comparison", tracking: undefined }],
+            sides: [{ ...buildReportedSide("node-a", buildReport()), tracking: { method: "comparison" } }],
           },
         }),
       },
       level: "warning",
       check: "Tracking",
       message: "node-a",
-      remedy: /restarted/,
+      remedy: /restart the VM/,
     },
     {
       when: "a replica whose engine passed over every tracker",
@@ -798,7 +788,7 @@ describe("of a ProtectedVM", () => {
             sides: [
               {
                 ...buildReportedSide("node-a", buildReport()),
-                tracking: { method: "none", passedOver: ["softDirty: swap"] },
+                tracking: { method: "none", passedOver: ["userfaultfd: EPERM"] },
               },
             ],
           },
@@ -806,7 +796,7 @@ describe("of a ProtectedVM", () => {
       },
       level: "failure",
       check: "Tracking",
-      message: ["node-a", "softDirty: swap"],
+      message: ["node-a", "userfaultfd: EPERM"],
     },
     {
       when: "a replica whose uplink cannot be derived",

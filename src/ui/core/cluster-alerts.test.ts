@@ -22,7 +22,7 @@ const listKeys = (vms: readonly ProtectedVmView[], incidents: AlertSources["inci
   }).map(({ key }) => key);
 
 test("protected and stopped VMs raise no alert", () => {
-  const stopped = buildVmView({ conditions: [buildCondition("Ready", "False", "NotRunning", "")] });
+  const stopped = buildVmView({ conditions: [buildCondition("Running", "False", "Stopped", "")] });
   expect(listKeys([healthy, stopped])).toEqual([]);
 });
 

@@ -16,6 +16,6 @@ test.each<[ProbeLimit, string]>([
   expect(describeDetection(`every replication link is up; ${formatHostDetection(limit, 500)}`)).toBe(expected);
 });
 
-test("describe shows no limit for an engine of 0.4.0", () => {
+test("describe shows no limit if the condition names none", () => {
   expect(describeDetection("every replication link is up")).toBeUndefined();
 });

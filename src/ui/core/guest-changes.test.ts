@@ -22,22 +22,13 @@ test("a restart is followed until the guest runs, or is blocked by something els
 
 test("the DRPolicy of a superseded VM is removed only with the override, and after typing its name", () => {
   const superseded = buildVmView({ conditions: [buildCondition("RecoveryPointFresh", "False", "Superseded", "")] });
-  expect(offerPolicy(superseded, undefined, {}).refused).toMatch(/would run twice/);
-  expect(offerPolicy(superseded, "other", { "vault.guardGiveBack": true }).refused).toMatch(/would run twice/);
+  expect(offerPolicy(superseded, undefined).refused).toMatch(/would run twice/);
+  expect(offerPolicy(superseded, "other").refused).toMatch(/would run twice/);
   const metadata = { ...superseded.metadata, annotations: { "twinrun.dev/return": "abandon" } };
-  const offers = [buildVmView(), { ...superseded, metadata }].map((vm) => offerPolicy(vm, undefined, {}));
+  const offers = [buildVmView(), { ...superseded, metadata }].map((vm) => offerPolicy(vm, undefined));
   expect(offers.map(({ refused, confirmation }) => [refused, confirmation.word])).toEqual([
     [undefined, undefined],
     [undefined, "web"],
   ]);
+  expect(offers[1]?.confirmation.explains.at(-1)).toMatch(/avoid split brain/);
 });
-
-test.each([undefined, "other"])(
-  "without vault.guardGiveBack, typing its name sets a superseded VM's DRPolicy to %s",
-  (policy) => {
-    const superseded = buildVmView({ conditions: [buildCondition("RecoveryPointFresh", "False", "Superseded", "")] });
-    const { refused, confirmation } = offerPolicy(superseded, policy, { "vault.guardGiveBack": false });
-    expect([refused, confirmation.word]).toEqual([undefined, "web"]);
-    expect(confirmation.explains.at(-1)).toMatch(/avoid split brain/);
-  },
-);

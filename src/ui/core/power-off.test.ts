@@ -158,11 +158,14 @@ describe("the quorum's servers", () => {
     `no quorum server is ready on another node, so VMs would be paused; raise quorum.replicas, or ${SEE_DOCTOR}`,
   );
 
-  test.each(["lease", "etcd:https://192.0.2.9:2379"])("with the store %s need one on another node", (store) => {
-    expect(decide({ pods: known(listPods("quorum", "node-a", store)) })).toEqual(noServer);
-    const nodes = listNodes("node-a node-b !node-c");
-    expect(decide({ nodes, pods: known(listPods("quorum", "node-c", store)) })).toEqual(noServer);
-  });
+  test.each(["file:/var/lib/twinrun", "etcd:https://192.0.2.9:2379"])(
+    "with the store %s need one on another node",
+    (store) => {
+      expect(decide({ pods: known(listPods("quorum", "node-a", store)) })).toEqual(noServer);
+      const nodes = listNodes("node-a node-b !node-c");
+      expect(decide({ nodes, pods: known(listPods("quorum", "node-c", store)) })).toEqual(noServer);
+    },
+  );
 
   test("do not vouch for an external etcd", () => {
     const caveat =
@@ -172,22 +175,11 @@ describe("the quorum's servers", () => {
   });
 });
 
-describe("Leases", () => {
+test("quorum pods without a spec or containers are ignored", () => {
   const bare = buildPod("quorum", "node-c");
   const others = [change(bare, { spec: null }), change(bare, { spec: { containers: null } })];
-  const pods = known([...others, ...listPods("quorum", "node-a node-b", "lease")]);
-  const nodes = listNodes("node-a:control-plane node-b");
-
-  test("need the control plane for as long as a VM runs", () => {
-    expect(decide({ pods, nodes, pairs: [stopped, standby] })).toEqual(
-      refused(
-        "the quorum keeps its records in Leases, and the control plane does not work without this node, so VMs would be paused; " +
-          "stop them first, or change to the pair store (docs/guides/pair-store.md)",
-      ),
-    );
-    expect(decide({ pods, nodes, pairs: [stopped] })).toMatchObject({ tag: "allowed" });
-    expect(decide({ pods, nodes: listNodes("node-a node-b:control-plane") })).toEqual(allowed());
-  });
+  const pods = known([...others, ...listPods("quorum", "node-a node-b", "file:/var/lib/twinrun")]);
+  expect(decide({ pods })).toEqual(allowed());
 });
 
 describe("the pair store", () => {

@@ -23,11 +23,11 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
   [
     "a healthy pair that could not fail over",
     buildVmView({
-      conditions: healthyConditions.map((each) =>
-        each.type === "QuorumReachable"
-          ? buildCondition(each.type, "False", "Unreachable", "no replica answers")
-          : each,
-      ),
+      conditions: [
+        buildCondition("Ready", "False", "FailoverBlocked", "node-a cannot use the quorum"),
+        buildCondition("QuorumReachable", "False", "Unreachable", "no replica answers"),
+        ...healthyConditions.filter(({ type }) => type !== "Ready" && type !== "QuorumReachable"),
+      ],
     }),
     {
       tone: "needsAttention",

@@ -224,7 +224,7 @@ function findReplicaRefusal(
 
 function isCheckable(facts: ServerFacts, vm: ProtectedVmView): boolean {
   const report = findPairOf(facts, vm)?.status?.sides?.find(({ node }) => node === findOtherNode(facts, vm));
-  return findVmState(vm) === "Stopped" && report?.checksVolumes === true;
+  return findVmState(vm) === "Stopped" && report !== undefined;
 }
 
 function formatCause(code: DeletionRefusal["code"] | undefined, other: string): string {

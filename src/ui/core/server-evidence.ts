@@ -86,7 +86,7 @@ export const buildCheckRequest = ({ nodes, nowMs }: EvidenceFacts, node: string)
   bootId: nodes.find(({ metadata }) => metadata.name === node)?.status?.nodeInfo?.bootID,
 });
 
-/** An operator of an earlier release leaves the request in place, also after a start. */
+/** A request does not count once the VM runs, even before the operator has removed it. */
 export function isCheckRequested(facts: EvidenceFacts, vm: ProtectedVmView): boolean {
   const request = parseVolumeCheckRequest(vm.metadata.annotations?.[CHECK_VOLUMES_ANNOTATION]);
   const pair = findPairOf(facts, vm);

@@ -112,9 +112,7 @@ const RECORD_LOST = {
 const ENDED = { role: "ended", state: "ended" };
 const CLEAN = { ...ENDED, content: { isCleanStop: true } };
 const STOPPED_ALONE = { lost: ENDED, survivor: ENDED, status: runState("Stopped") };
-/** An agent of an earlier release cannot check the volumes of a stopped VM. */
-const UNCHECKABLE = { ...STOPPED_ALONE, lost: CLEAN, survivor: CLEAN, content: CLEAN.content };
-const STOPPED = { ...UNCHECKABLE, survivor: { ...CLEAN, checksVolumes: true } };
+const STOPPED = { ...STOPPED_ALONE, lost: CLEAN, survivor: CLEAN, content: CLEAN.content };
 const STARTING = { ...STOPPED_ALONE, status: { ...runState("Stopped"), power: { phase: "Starting" } } };
 const MIGRATES = { liveProtection: { phase: "Memory" } };
 const checked = (state: string): Json => ({

@@ -114,11 +114,10 @@ function explainQuorum(
   ];
 }
 
-/** An operator of 0.4.0 passes on `hasAllCommits` from an outdated report, and the plugin is upgraded before the operator. */
 function explainCopyAge({ nowMs }: ServerFacts, { node, content }: VmNeed): string {
   const { time } = content ?? {};
   const age = time === undefined ? "of Unknown age" : `${formatAge(nowMs - Date.parse(time))} old`;
-  return `Its copy on ${node} was last reported as ${formatContent(content && { ...content, hasAllCommits: false })}, ${age}.`;
+  return `Its copy on ${node} was last reported as ${formatContent(content)}, ${age}.`;
 }
 
 const needsCheck = (facts: ServerFacts, { vm }: VmNeed): boolean =>

@@ -15,15 +15,10 @@ export async function readLauncherLogs(
   context: DoctorContext,
   { metadata, status = {} }: ProtectedVmView,
 ): Promise<readonly string[]> {
-  const { guest = "", primary, standby } = status;
+  const { guest = "" } = status;
   const labelSelector = `kubevirt.io=virt-launcher,${GUEST_LABEL}=${guest}`;
-  const namespaces = new Set([metadata, primary?.vmi, standby?.vmi].flatMap((each) => each?.namespace ?? []));
-  const lists = await Promise.all(
-    [...namespaces].map((namespace) =>
-      tryLookup(listObjects<PodView>(context, kinds.pod, { namespace, labelSelector })),
-    ),
-  );
-  const pods = lists.flatMap((list) => valueOr(list, []));
+  const scope = { namespace: metadata.namespace ?? "", labelSelector };
+  const pods = valueOr(await tryLookup(listObjects<PodView>(context, kinds.pod, scope)), []);
   return (await Promise.all(pods.map((pod) => readPodLogs(context, pod)))).flat();
 }
 

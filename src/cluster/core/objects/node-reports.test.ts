@@ -47,7 +47,7 @@ const buildAgent = (message: string, finishedAt?: string): Pod => ({
 });
 
 test("of two agents on a node, the later probe counts", () => {
-  const report = { shim, userfaultfd: {}, softDirty: {}, swapBytes: 1, hasSeccompFilter: false };
+  const report = { shim, userfaultfd: {}, swapBytes: 1, hasSeccompFilter: false };
   const earlier = buildAgent(JSON.stringify({ ...report, shim: {} }), "2026-01-01T00:00:00Z");
   expect(findNodeReport("node-a", [buildAgent(JSON.stringify(report), "2026-01-02T00:00:00Z"), earlier])).toEqual(
     report,

@@ -24,7 +24,6 @@ const kubeconfig = join(directory, "config");
 const stop = new AbortController();
 let api: FakeApiServer;
 /** What the user types at a prompt; undefined without a terminal. */
-let response: string | undefined;
 
 beforeAll(async () => {
   // As kubectl does, the command sends no token without TLS.
@@ -46,7 +45,6 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 beforeEach(() => {
-  response = undefined;
   api.clear();
   api.put(...buildSampleCluster({ nowMs: Date.now() }), buildRunningInstance("shop/billing", "node-b"));
 });
@@ -61,10 +59,10 @@ function start(line: string, ...words: readonly string[]) {
   const terminal = {
     paint: plainPalette,
     stderrPaint: plainPalette,
-    isInteractive: response !== undefined,
+    isInteractive: false,
     prompt: (question: string) => {
       log(question);
-      return Promise.resolve(response);
+      return Promise.resolve(undefined);
     },
     print,
     log,
@@ -116,12 +114,6 @@ describe("protect without flags", () => {
 
   beforeEach(() => changeSample(api, "Node", "node-d", { spec: { unschedulable: true } }));
 
-  function putDefaults(values: Json): void {
-    const metadata = { namespace: "twinrun", name: "twinrun-defaults" };
-    const record = { apiVersion: "v1", kind: "ConfigMap", metadata, data: { values: JSON.stringify(values) } };
-    api.put(record);
-  }
-
   test("uses the two eligible nodes, and neither a witness nor a node that is down or cordoned", async () => {
     const metadata = { name: "witness", labels: { "node-role.kubernetes.io/etcd": "true" } };
     api.put({ apiVersion: "v1", kind: "Node", metadata });
@@ -147,14 +139,11 @@ describe("protect without flags", () => {
   });
 
   test.each([
-    { value: true, flags: "", switchBack: true },
-    { value: true, flags: " --no-switch-back", switchBack: undefined },
-    { value: true, flags: " --allow-restart", switchBack: undefined },
-    { value: false, flags: "", switchBack: undefined },
-    { value: false, flags: " --switch-back", switchBack: true },
-    { value: undefined, flags: "", switchBack: undefined },
-  ])("sets switchBack to $switchBack with guests.switchBack=$value$flags", async ({ value, flags, switchBack }) => {
-    putDefaults({ "guests.switchBack": value });
+    { flags: "", switchBack: true },
+    { flags: " --no-switch-back", switchBack: undefined },
+    { flags: " --allow-restart", switchBack: undefined },
+    { flags: " --allow-restart --switch-back", switchBack: true },
+  ])("protect$flags sets switchBack to $switchBack", async ({ flags, switchBack }) => {
     expect((await twinrun(`protect billing${flags}`)).status).toBe(0);
     expect(readPath(findSample(api, "ProtectedVM", "billing"), "spec", "liveProtection", "switchBack")).toBe(
       switchBack,
@@ -162,7 +151,6 @@ describe("protect without flags", () => {
   });
 
   test("waits until the VM is back on its own node", async () => {
-    putDefaults({ "guests.switchBack": true });
     const { ended, see } = start("protect billing --wait");
     await see("created");
     const conditions = [...ready, buildCondition("Reconciling", "True", "SwitchingOver", "moving to node-b")];
@@ -421,7 +409,7 @@ describe("protect of a VM that runs", () => {
   test("starts the migration of a guest that has waited for its restart since an earlier release", async () => {
     await twinrun(PROTECT);
     refuse();
-    changeSample(api, "ProtectedVM", "billing", { status: { liveProtection: null } });
+    changeSample(api, "ProtectedVM", "billing", { spec: { liveProtection: null }, status: { liveProtection: null } });
     expect(await twinrun("protect billing")).toEqual({ status: 0, output: expect.stringContaining("configured") });
     expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({ spec: { liveProtection: { maxPauseMs: 300 } } });
   });
@@ -485,23 +473,8 @@ describe("after a live protection", () => {
   const arrive = (): void =>
     report({ phase: "Moved" }, { conditions: ready, primary: side("node-c"), standby: side("node-b") });
 
-  test("a user in a terminal can move the VM back", async () => {
-    response = "y";
-    const { ended, see } = start(`${PROTECT} --wait`);
-    await see("created");
-    arrive();
-    await see("Move it back to node-b now?");
-    while (readRequest() === undefined) {
-      await sleep(10);
-    }
-    expect(readRequest()).toBe("node-b");
-    api.remove(findSample(api, "ProtectedVM", "billing"));
-    await ended;
-  });
-
   test("a VM that is not moved back has the command in its status, while that applies", async () => {
-    response = "";
-    const { ended, see } = start(`${PROTECT} --wait`);
+    const { ended, see } = start(`${PROTECT} --no-switch-back --wait`);
     await see("created");
     arrive();
     expect([(await ended).status, readRequest()]).toEqual([0, undefined]);

@@ -119,7 +119,7 @@ describe("the output shows", () => {
   });
 });
 
-test.each(["failback", "return"])("recovery %s runs the failback, which alone accepts --call-off", async (verb) => {
-  const session = { invocation: parseCommandLine(["recovery", verb, "--call-off"]) } as Session;
+test("recovery failback accepts --call-off", async () => {
+  const session = { invocation: parseCommandLine(["recovery", "failback", "--call-off"]) } as Session;
   await expect(runRecovery(session)).rejects.toEqual(failureWith("UsageWrong", "failback", "NAME"));
 });

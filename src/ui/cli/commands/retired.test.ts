@@ -83,7 +83,7 @@ describe("what users see", () => {
     );
   });
 
-  test("a replica that reports no content is Unknown, as is every replica under an earlier operator", async () => {
+  test("a replica that reports no content is Unknown, as is every replica before the operator reports them", async () => {
     setStatus({ replicas: [retiredStatus.replicas[0], { node: "node-c" }] });
     expect((await twinrun("status web -o wide")).out).toContain("node-b=Consistent,node-c=Unknown");
     setStatus({ replicas: null });

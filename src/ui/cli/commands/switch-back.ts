@@ -1,10 +1,9 @@
-/** The offer to move a VM back after its live protection, which leaves the standby in the VirtualMachine's own VMI. */
+/** The hint to move a VM back after its live protection, which leaves the standby in the VirtualMachine's own VMI. */
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { findSwitchBackNode, formatVirtctlWarning } from "../../core/live-progress.ts";
 import type { Invocation } from "../shell/command.ts";
 import { formatRelatedCommand } from "../shell/command-text.ts";
-import { readVm, type Session } from "../shell/session.ts";
-import { sendRequest } from "./submit-change.ts";
+import type { Session } from "../shell/session.ts";
 
 export function formatSwitchBackHint(vm: ProtectedVmView, node: string, invocation: Invocation): readonly string[] {
   const { name, namespace = "default" } = vm.metadata;
@@ -12,19 +11,6 @@ export function formatSwitchBackHint(vm: ProtectedVmView, node: string, invocati
     `${formatVirtctlWarning(vm, node)}; to run the VM there again, after another short pause:`,
     `  ${formatRelatedCommand(invocation, ["switchover", name, "-n", namespace, "--to", node])}`,
   ];
-}
-
-/** Only in a terminal. A script passes --switch-back, or --no-switch-back to avoid the question. */
-export async function offerSwitchBack(session: Session, ref: { namespace: string; name: string }): Promise<void> {
-  const { invocation, terminal, signal } = session;
-  if (!terminal.isInteractive || invocation.negated.has("switch-back")) {
-    return;
-  }
-  const vm = await readVm(session, ref.namespace, ref.name);
-  const to = findSwitchBackNode(vm);
-  if (to !== undefined && /^y(es)?$/i.test((await terminal.prompt(`Move it back to ${to} now? [y/N]`, signal)) ?? "")) {
-    await sendRequest(session, vm, { tag: "switchover", to });
-  }
 }
 
 /** Goes to standard error, so that the table stays as it is for scripts. */

@@ -68,16 +68,6 @@ test("a decrease is stored only after confirmation", async () => {
   expect(readMemory()).toBe("1Gi");
 });
 
-test("a script of an upgraded installation needs no confirmation", async () => {
-  const data = { values: JSON.stringify({ confirmDecreases: false }), retained: "[]" };
-  const metadata = { namespace: "twinrun", name: "twinrun-defaults" };
-  const record = { apiVersion: "v1", kind: "ConfigMap", metadata, data };
-  api.put(record);
-  const result = await twinrun("resize web --memory 1Gi --no-wait");
-  expect(result).toEqual({ status: 0, errors: expect.stringContaining("memory: 2Gi -> 1Gi") });
-  expect(readMemory()).toBe("1Gi");
-});
-
 test("restore takes a time, and names the point before it asks", async () => {
   const { errors } = await twinrun("restore web 2026-01-31T08:30Z");
   expect(errors).toMatch(/rolled back to recovery point 8 of 2026-01-31T08:00:00Z[^]*pass --yes/);

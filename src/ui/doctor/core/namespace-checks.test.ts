@@ -24,23 +24,23 @@ const spec = {
   volumes: [{ name: "system", persistentVolumeClaim: { claimName: "disk" } }],
 };
 
-/** The checks that do not pass for a VM with one replica in its namespace, and another one in `standbyIn`. */
-function listProblems(facts: Partial<VmNamespaceFacts>, standbyIn?: string, hasMacPool = false): readonly string[] {
+/** The checks that do not pass for a VM with one replica, or two. */
+function listProblems(facts: Partial<VmNamespaceFacts>, hasStandby = false, hasMacPool = false): readonly string[] {
   const primary = { node: "node-a", vmi: { namespace: "shop", name: "web-aaaaaa" } };
-  const standby = { node: "node-b", vmi: { namespace: standbyIn ?? "", name: "web-bbbbbb" } };
+  const standby = { node: "node-b", vmi: { namespace: "shop", name: "web-bbbbbb" } };
   const vm = {
     ...buildVmView({ spec: { virtualMachineTemplate: { spec: { template: { spec } } } } }),
-    status: standbyIn === undefined ? { primary } : { primary, standby },
+    status: hasStandby ? { primary, standby } : { primary },
   };
   const namespace = {
     object: known(build("shop")),
     quotas: known([]),
     limitRanges: known([build("defaults", { spec: { limits: [{ default: { memory: "128Mi" } }] } })]),
-    claims: known(["disk", ...(standbyIn === "shop" ? ["system-bbbbbb"] : [])].map(buildClaim)),
+    claims: known(["disk", ...(hasStandby ? ["system-bbbbbb"] : [])].map(buildClaim)),
     ...facts,
   };
   return checkGuest(buildClusterFacts({ hasMacPool: known(hasMacPool) }), buildGuestFacts({ vm, namespace }))
-    .findings.filter(({ level, check }) => level !== "ok" && ["SharedNamespace", "Quota", "MacPool"].includes(check))
+    .findings.filter(({ level, check }) => level !== "ok" && ["Quota", "MacPool"].includes(check))
     .map(({ check }) => check);
 }
 
@@ -52,9 +52,8 @@ test.each([
   ["fast.storageclass.storage.k8s.io/requests.storage", "10Gi", "20Gi"],
 ])("a quota on %s needs space for the second replica", (resource, one, two) => {
   expect(listProblems(limit(resource, one, one))).toEqual(["Quota"]);
-  expect(listProblems(limit(resource, one, one), "twinrun-guests")).toEqual(["SharedNamespace", "Quota"]);
   expect(listProblems(limit(resource, one, two))).toEqual([]);
-  expect(listProblems(limit(resource, two, two), "shop")).toEqual([]);
+  expect(listProblems(limit(resource, two, two), true)).toEqual([]);
 });
 
 test("a quota on memory needs a default for the hook sidecar", () => {
@@ -67,6 +66,6 @@ test("quotas that cannot be read do not pass", () => {
 
 test("kubemacpool alerts unless it ignores the VM's namespace", () => {
   const metadata = { name: "shop", labels: { "mutatevirtualmachines.kubemacpool.io": "ignore" } };
-  expect(listProblems({}, "shop", true)).toEqual(["MacPool"]);
-  expect(listProblems({ object: known(build("shop", { metadata })) }, "shop", true)).toEqual([]);
+  expect(listProblems({}, true, true)).toEqual(["MacPool"]);
+  expect(listProblems({ object: known(build("shop", { metadata })) }, true, true)).toEqual([]);
 });
