@@ -10,7 +10,6 @@ import { ago, buildSites, condition } from "./sample-installation.ts";
 import { serviceStates } from "./service-states.ts";
 import { viewStates } from "./view-states.ts";
 import { outageStates } from "./outage-states.ts";
-import { readObject } from "../../src/lib/json-merge.ts";
 
 export type PageState = {
   /** Relative to the cluster's URL. */

@@ -33,8 +33,6 @@ import {
   buildGuestFacts,
   buildNode,
   buildPod,
-  buildWorkload,
-  healthyWorkloads,
   oldKernelReport,
 } from "../fixtures/ui/doctor-facts.ts";
 import { present } from "../../src/lib/assert.ts";

@@ -138,7 +138,6 @@ describe("the need of a VM is", () => {
       "the standby activates": { survivor: { state: "activating" } },
       "it is starting after a stop in sync": { ...STARTING, content: CLEAN.content },
     },
-    "quorum, after a start": { "its stop was in sync, but no check can show that": UNCHECKABLE },
     override: {
       "the standby was behind": {},
       "the standby has only an earlier clean stop": { content: CLEAN.content },

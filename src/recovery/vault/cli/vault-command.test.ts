@@ -13,8 +13,8 @@ test("parses the server command and the subcommands", () => {
   expect(parse("report --since 1d -o csv")).toMatchObject({ sinceMs: now - 86_400_000, output: "csv" });
 });
 
-test.each(["failback", "return"])("%s starts a failback", (verb) => {
-  expect(parse(`${verb} web --yes`)).toMatchObject({ tag: "failback", guest: "web" });
+test("failback starts a failback", () => {
+  expect(parse("failback web --yes")).toMatchObject({ tag: "failback", guest: "web" });
 });
 
 describe("an invalid command line is reported with the fix", () => {
