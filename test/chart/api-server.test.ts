@@ -130,15 +130,13 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
       rmSync(tree, { recursive: true });
     });
 
-    test("with its own defaults equals a new one after the upgrade, and rolls back", () => {
+    test("with its own defaults equals a new one after either kind of upgrade, and rolls back", () => {
       const before = install(installed);
       helm([...upgrade, "--reset-then-reuse-values"]);
       expect(readManifest()).toEqual(renderChart(installed, "--no-hooks"));
       expectRollback(before);
-    });
 
-    test("is refused with --reuse-values, and gets the new defaults once the removed ones are dropped", () => {
-      install(installed);
+      // This flag passes the installed chart's defaults as values, including those that are removed.
       expectRefusedUpgrade("--reuse-values", ["compatibilityVersion", "create", "podSecurity"]);
       const added = mergeJson(optionalParts, {
         commonLabels: { team: "infra" },
@@ -147,7 +145,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
       });
       const dropped = { compatibilityVersion: null, guests: { create: null, podSecurity: null } };
       helm([...upgrade, "--reuse-values"], { ...added, ...dropped });
-      // This flag also passes the defaults that have changed since, as the manual warns.
+      // It also passes those that have changed since, as the manual warns.
       const quorum = { etcd: { image: { tag: "3.6.5-0" } } };
       expect(readManifest()).toEqual(renderChart({ ...installed, ...added, quorum }, "--no-hooks"));
     });

@@ -78,7 +78,6 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
   test.each<[string, Json, string]>([
     ["an unknown store", { quorum: { store: "redis" } }, "/quorum/store"],
     ["the store lease", { quorum: { store: "lease" } }, "/quorum/store"],
-    ["the hook mode Plugin", { hook: { mode: "Plugin" } }, "/hook/mode"],
     ["an unknown key", { quorum: { stroe: "etcd" } }, "stroe"],
     ["replicas as a text", { operator: { replicas: "two" } }, "/operator/replicas"],
     ["no replica", { quorum: { replicas: 0 } }, "/quorum/replicas"],
@@ -165,7 +164,12 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     const isOfConstraints = (object: ChartObject): boolean =>
       JSON.stringify(object).includes("securitycontextconstraints");
     expect(openShift.filter(isOfConstraints).map(({ kind, metadata }) => `${kind} ${metadata.name}`)).toEqual([
+      "ClusterRole twinrun-operator",
       "Role twinrun-agent-privileged",
+    ]);
+    // The operator needs a fixed user for CD pods, and no privileges.
+    expect(ofKind(openShift, "ClusterRole").filter(isOfConstraints)).toMatchObject([
+      { rules: expect.arrayContaining([expect.objectContaining({ resourceNames: ["nonroot-v2"], verbs: ["use"] })]) },
     ]);
     for (const { name, spec } of listPodSpecs(openShift).filter((pod) => pod.name !== "DaemonSet twinrun-agent")) {
       const seccompProfile = { type: "RuntimeDefault" };

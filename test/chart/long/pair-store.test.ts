@@ -14,10 +14,10 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("a pair s
   const selected = withPair({ nodeSelector: { pair: "yes" } });
 
   /** Returns Helm's error, or "". */
-  function upgrade(values: Json, ...flags: string[]): string {
+  function upgrade(values: Json): string {
     const command = ["upgrade", "--install", "twinrun", chartPath, "--no-hooks", "--kubeconfig", plane.kubeconfigPath];
     const all = { ...values, admissionPolicies: { enabled: false }, screens: { enabled: false } };
-    const { status, stderr } = runHelmWithValues(all, ...command, ...flags);
+    const { status, stderr } = runHelmWithValues(all, ...command);
     return status === 0 ? "" : stderr;
   }
 
@@ -46,20 +46,20 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("a pair s
     expect(upgrade(withPair({ nodeSelector: { pair: "thin" } }))).toContain("needs two independent links");
   });
 
-  test("while a VM is protected, Helm allows only the changes of store that retain its record", async () => {
-    const lease = { quorum: { store: "lease" } };
+  test("while a VM is protected, Helm refuses a change of store or directory", async () => {
+    const pairs = `/apis/twinrun.dev/v1alpha1/namespaces/${systemNamespace}/guestpairs`;
     expect(upgrade({})).toBe("");
-    await create(plane, `/apis/twinrun.dev/v1alpha1/namespaces/${systemNamespace}/guestpairs`, buildPairOn("web", {}));
-    expect(upgrade(selected)).toContain("can import records only from Leases");
-    expect(upgrade(lease)).toBe("");
+    await create(plane, pairs, buildPairOn("web", {}));
+    expect(upgrade(selected)).toContain("cannot import the records of another store");
+    await plane.admin.send("DELETE", pairs);
     expect(upgrade(selected)).toBe("");
-    expect(upgrade(lease, "--dry-run=server")).toBe("");
+    await create(plane, pairs, buildPairOn("web", {}));
     await create(plane, `/apis/discovery.k8s.io/v1/namespaces/${systemNamespace}/endpointslices`, {
       metadata: { name: "twinrun-pair-store" },
       addressType: "IPv4",
       endpoints: [],
     });
-    expect(upgrade(lease)).toContain("no other store can import its records");
+    expect(upgrade({})).toContain("no other store can import its records");
     expect(upgrade(mergeJson(selected, { quorum: { pair: { directory: "/srv/pair" } } }))).toContain("must stay");
   }, 180_000);
 });
