@@ -62,10 +62,13 @@ export default {
     {
       name: "pure-folders-do-no-io",
       comment:
-        "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, and zod in api.",
+        "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, @exodus/bytes, and zod in api.",
       severity: "error",
       from: { path: pure, pathNot: test },
-      to: { dependencyTypes: ["core", "npm"], pathNot: ["node_modules/(zod|pako|@noble/hashes)/", objectTypes] },
+      to: {
+        dependencyTypes: ["core", "npm"],
+        pathNot: ["node_modules/(zod|pako|@noble/hashes|@exodus/bytes)/", objectTypes],
+      },
     },
     {
       name: "object-types-are-not-loaded",

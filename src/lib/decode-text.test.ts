@@ -1,32 +1,40 @@
-import { expect, test } from "@jest/globals";
-import { decodeText, decodeXml } from "./decode-text.ts";
+import { describe, expect, test } from "@jest/globals";
+import { decodePem, decodeText } from "./decode-text.ts";
 
-const text = "name: Prüfstand\n";
+const text = "# Test\r\nname: Prüfstand\r\n";
 const swapped = (utf16: Buffer): Buffer => Buffer.from(utf16).swap16();
 
-test.each<{ what: string; bytes: Buffer }>([
-  { what: "UTF-8", bytes: Buffer.from(text) },
-  { what: "UTF-8 with a mark", bytes: Buffer.from(`\ufeff${text}`) },
-  { what: "UTF-16 as Windows writes it", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
-  { what: "UTF-16 in network order", bytes: swapped(Buffer.from(`\ufeff${text}`, "utf16le")) },
-  { what: "UTF-16 without a mark", bytes: Buffer.from(text, "utf16le") },
-  { what: "UTF-16 in network order without a mark", bytes: swapped(Buffer.from(text, "utf16le")) },
-])("$what", ({ bytes }) => {
-  expect(decodeText(bytes)).toBe(text);
+describe.each([
+  ["text", decodeText],
+  ["PEM", decodePem],
+])("%s", (_, decode) => {
+  test.each<{ what: string; bytes: Buffer }>([
+    { what: "UTF-8", bytes: Buffer.from(text) },
+    { what: "UTF-8 with a mark", bytes: Buffer.from(`\ufeff${text}`) },
+    { what: "UTF-16 as Windows writes it", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
+    { what: "UTF-16 in network order", bytes: swapped(Buffer.from(`\ufeff${text}`, "utf16le")) },
+  ])("is read in $what", ({ bytes }) => {
+    expect(decode(bytes)).toBe(text);
+  });
+
+  test("is refused in UTF-16 without a mark", () => {
+    const bytes = Buffer.from(text, "utf16le");
+    expect(() => decode(bytes)).toThrow("UTF-16 without a byte order mark");
+    expect(() => decode(swapped(bytes))).toThrow("UTF-16 without a byte order mark");
+  });
+
+  test("may be empty, or have one byte", () => {
+    expect([decode(Buffer.alloc(0)), decode(Buffer.from("a"))]).toEqual(["", "a"]);
+  });
 });
 
-test.each<{ declared: string; written: BufferEncoding }>([
-  { declared: "UTF-8", written: "utf8" },
-  { declared: "windows-1252", written: "latin1" },
-  { declared: "ISO-8859-1", written: "latin1" },
-  { declared: "UTF-16", written: "utf16le" },
-  { declared: "utf-16", written: "utf8" },
-  { declared: "utf8mb4", written: "utf8" },
-])("XML that says $declared, written as $written", ({ declared, written }) => {
-  const xml = `<?xml version="1.0" encoding="${declared}"?><Name>Prüfstand</Name>`;
-  expect(decodeXml(Buffer.from(xml, written))).toBe(xml);
+test("a letter in Windows-1252 is refused with its line, except between the blocks of PEM", () => {
+  const bytes = Buffer.from(text, "latin1");
+  expect(() => decodeText(bytes)).toThrow(/^line 2 .* Windows-1252: save it as UTF-8$/);
+  expect(decodePem(bytes)).toContain("fstand");
 });
 
-test("nothing, and one byte", () => {
-  expect([decodeText(Buffer.alloc(0)), decodeXml(Buffer.from("a"))]).toEqual(["", "a"]);
+test("PEM may have a lone carriage return only at its end, where a shell's $(cat FILE) leaves one", () => {
+  expect(decodePem(Buffer.from("a\r\nb\r"))).toBe("a\r\nb\r");
+  expect(() => decodePem(Buffer.from("a\rb\r"))).toThrow("line 1 has a carriage return without a line feed");
 });

@@ -1,34 +1,55 @@
 /**
- * Encoding detection for text files. Notepad and PowerShell's `>` write UTF-16, which XML and YAML parsers must accept.
- * Older Windows programs write XML in the code page that its declaration names.
+ * Text from the bytes of a user's file, by the `decode` of the WHATWG Encoding Standard: UTF-8, unless a byte order mark shows UTF-16,
+ * as Notepad and PowerShell write it. Nothing is guessed. What that would garble is refused with its cause.
  */
+import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
+import { Failure } from "./failure.ts";
 
-/** UTF-8 unless the bytes show UTF-16. A byte order mark is left out of the text. */
-export const decodeText = (bytes: Uint8Array): string => decodeAs(findUtf16(bytes) ?? "utf-8", bytes);
-
-/** Decodes XML, whose declaration may name another encoding. */
-export function decodeXml(bytes: Uint8Array): string {
-  const declaration = decodeAs("latin1", bytes.subarray(0, 200));
-  const [, declared = "utf-8"] = /^<\?xml[^>]*?\sencoding\s*=\s*["']([\w.-]+)["']/.exec(declaration) ?? [];
-  // If "UTF-16" can be read in single bytes, the text was saved as UTF-8 after its declaration was written.
-  return decodeAs(findUtf16(bytes) ?? (/^utf-?16/i.test(declared) ? "utf-8" : declared), bytes);
-}
-
-/** Both formats begin with an ASCII character, so a zero beside it shows UTF-16 without a mark. */
-function findUtf16([first, second]: Uint8Array): string | undefined {
-  if (first === undefined || second === undefined || first === second) {
-    return undefined;
-  }
-  if (second === 0 || (first === 0xff && second === 0xfe)) {
-    return "utf-16le";
-  }
-  return first === 0 || (first === 0xfe && second === 0xff) ? "utf-16be" : undefined;
-}
-
-function decodeAs(encoding: string, bytes: Uint8Array): string {
-  try {
-    return new TextDecoder(encoding).decode(bytes);
-  } catch {
-    return new TextDecoder().decode(bytes); // An unknown encoding is usually a misspelt UTF-8.
+/** The message has no part of the text, which may be a secret. */
+export class TextFailure extends Failure<{ readonly code: "BadText" }> {
+  constructor(message: string) {
+    super({ code: "BadText" }, message);
   }
 }
+
+/** Never throws, so the caller has to validate the content. Invalid bytes become U+FFFD. */
+export const decodeUnchecked = (bytes: Uint8Array): string => legacyHookDecode(bytes);
+
+/** Throws a {@link TextFailure}. */
+export function decodeText(bytes: Uint8Array): string {
+  const text = decodeUnchecked(bytes);
+  assertNoZeros(text);
+  const at = text.indexOf("\ufffd");
+  if (at >= 0) {
+    throw new TextFailure(
+      `line ${findLine(text, at)} has an invalid character, as when a file is in Windows-1252: save it as UTF-8`,
+    );
+  }
+  return text;
+}
+
+/** PEM ignores the text between its blocks, where OpenSSL writes names in Latin-1. Throws a {@link TextFailure}. */
+export function decodePem(bytes: Uint8Array): string {
+  const text = decodeUnchecked(bytes);
+  assertNoZeros(text);
+  assertLineFeeds(text.trimEnd());
+  return text;
+}
+
+/** For parsers that take a lone carriage return as part of the line. Throws a {@link TextFailure}. */
+export function assertLineFeeds(text: string): void {
+  const at = text.search(/\r(?!\n)/);
+  if (at >= 0) {
+    throw new TextFailure(
+      `line ${findLine(text, at)} has a carriage return without a line feed: save it with LF or CRLF line ends`,
+    );
+  }
+}
+
+function assertNoZeros(text: string): void {
+  if (text.includes("\0")) {
+    throw new TextFailure("it is a binary file, or UTF-16 without a byte order mark: save it as UTF-8");
+  }
+}
+
+const findLine = (text: string, at: number): number => text.slice(0, at).split("\n").length;

@@ -285,7 +285,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
   test("adds values to the installed ones, but not from a chart with other images", async () => {
     const volumes = "extraVolumes: [{ name: a, secret: { secretName: a, defaultMode: 0440 } }]";
     const { errors } = await install([
-      ...writeValues(`# Saved with carriage returns\ragent: { logLevel: warn, ${volumes} }\r---\r`, "first.yaml"),
+      ...writeValues(`# Saved on Windows\r\nagent: { logLevel: warn, ${volumes} }\r\n---\r\n`, "first.yaml"),
       ...writeValues("agent: { logLevel: debug }"),
       ...writeValues("", "empty.yaml"),
     ]);

@@ -14,7 +14,7 @@ import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { type CertificateInfo, hasKey, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
 import type { PemPair } from "../../platform/net/pki.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
-import { decodeText } from "../../lib/decode-text.ts";
+import { decodeUnchecked } from "../../lib/decode-text.ts";
 
 export type SecretObject = KubeObject & {
   readonly type?: string;
@@ -109,7 +109,7 @@ function decodePair(secret: SecretObject, name: "tls" | "next"): CaKeyPair | und
 }
 
 export function readSecretText({ data }: SecretObject, key: string): string {
-  return decodeText(Buffer.from(data?.[key] ?? "", "base64"));
+  return decodeUnchecked(Buffer.from(data?.[key] ?? "", "base64"));
 }
 
 export function encodeData(texts: Readonly<Record<string, string>>): Record<string, string> {

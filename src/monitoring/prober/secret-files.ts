@@ -1,6 +1,8 @@
 /** The logins of probes: DIRECTORY/SECRET/username and DIRECTORY/SECRET/password, as Kubernetes mounts Secrets. */
 import { closeSync, constants, openSync, readSync } from "node:fs";
 import { join } from "node:path";
+import { decodeText, TextFailure } from "../../lib/decode-text.ts";
+import { messageOf } from "../../lib/failure.ts";
 import type { ProbeLogin } from "./probe-protocol.ts";
 import { ProbeFailure } from "./probe-failure.ts";
 
@@ -46,9 +48,17 @@ export class SecretFiles {
 
   #load(name: string): CacheEntry["login"] {
     const directory = SECRET_NAME.test(name) ? this.#directory : undefined;
-    const [username, password] = ["username", "password"].map((entry) =>
-      directory === undefined ? undefined : readEntry(join(directory, name, entry)),
-    );
+    let username: string | undefined, password: string | undefined;
+    try {
+      [username, password] = ["username", "password"].map((entry) =>
+        directory === undefined ? undefined : readEntry(join(directory, name, entry)),
+      );
+    } catch (error) {
+      return new ProbeFailure(
+        "NoCredentials",
+        `an entry of Secret ${name.slice(0, 63)} cannot be read (${messageOf(error)})`,
+      );
+    }
     if (password === undefined) {
       const message = `the prober finds no password of at most ${ENTRY_BYTES_MAX} bytes in Secret ${name.slice(0, 63)}`;
       return new ProbeFailure("NoCredentials", `${message}: create it with the entries username and password`);
@@ -60,16 +70,18 @@ export class SecretFiles {
 const isSame = (one: CacheEntry["login"], other: CacheEntry["login"]): boolean =>
   "password" in one && "password" in other && one.password === other.password && one.username === other.username;
 
-/** Undefined if the file is missing, too long, or has a zero byte, which would end a field of PostgreSQL's protocol. */
+/** Undefined if the file is missing or too long. Throws a TextFailure, also for a zero, which would end a field of PostgreSQL's protocol. */
 function readEntry(path: string): string | undefined {
   const bytes = Buffer.alloc(ENTRY_BYTES_MAX + 1);
   let file: number | undefined;
   try {
     file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
     const length = readSync(file, bytes);
-    const text = bytes.toString("utf8", 0, length);
-    return length > ENTRY_BYTES_MAX || text.includes("\0") ? undefined : text.replace(/\r?\n$/, "");
-  } catch {
+    return length > ENTRY_BYTES_MAX ? undefined : decodeText(bytes.subarray(0, length)).replace(/\r?\n$/, "");
+  } catch (error) {
+    if (error instanceof TextFailure) {
+      throw error;
+    }
     return undefined;
   } finally {
     if (file !== undefined) {

@@ -37,7 +37,6 @@ test.each([
   ["an alias inside its anchor", "a: &a [*a]", "expands to"],
   ["an alias without an anchor", "a: *b", "Unresolved alias"],
   ["a merge of a text", "<<: text", "Merge sources"],
-  ["a disk image", "QFI\0\0\0", "binary"],
 ])("%s: refused, also in a template", async (_, text, message) => {
   expect(() => parseConfigYaml(text)).toThrow(message);
   await expect(parseYamlDocuments(text)).rejects.toThrow(message);
@@ -50,11 +49,20 @@ test.each([
   expect(() => parseConfigYaml(text)).toThrow(message);
 });
 
-test("a key whose lines end with carriage returns can be used", () => {
+test("a key may have the line ends of Windows, but not lone carriage returns", () => {
   const { privateKey } = generateKeyPairSync("ed25519");
   const path = join(directory, "key.pem");
-  writeFileSync(path, privateKey.export({ type: "pkcs8", format: "pem" }).replaceAll("\n", "\r"));
+  const pem = privateKey.export({ type: "pkcs8", format: "pem" });
+  writeFileSync(path, pem.replaceAll("\n", "\r\n"));
   expect(createPrivateKey(readPemFile(path)).equals(privateKey)).toBe(true);
+  writeFileSync(path, pem.replaceAll("\n", "\r"));
+  expect(() => readPemFile(path)).toThrow("carriage return");
+});
+
+test("a disk image is refused", () => {
+  const path = join(directory, "disk.qcow2");
+  writeFileSync(path, "QFI\0\0\0");
+  expect(() => readConfigYaml(path, "agent")).toThrow("binary");
 });
 
 test("a large file is refused without reading all of it", () => {

@@ -5,7 +5,7 @@ import { FlagFailure } from "../../lib/flag-failure.ts";
 import { readConfigText } from "../linux/config-text.ts";
 import { parseBoundedYaml } from "./yaml-documents.ts";
 
-/** Null for an empty text. Throws a SyntaxError of one line. */
+/** Null for an empty text. Throws like {@link parseBoundedYaml}. */
 export function parseConfigYaml(text: string): unknown {
   const documents = parseBoundedYaml(yaml, text, {}).filter((document) => document !== null);
   if (documents.length > 1) {

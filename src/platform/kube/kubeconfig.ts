@@ -6,6 +6,7 @@ import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import type { KubeConfig } from "@kubernetes/client-node";
 import { readConfigText, readPemFile } from "../linux/config-text.ts";
+import { TextFailure } from "../../lib/decode-text.ts";
 import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import type { Access, ServerTls } from "./server-access.ts";
 import { accessUnusable } from "./kube-failure.ts";
@@ -168,8 +169,11 @@ async function readConfig(path: string): Promise<Kubeconfig | undefined> {
     if ((cause as NodeJS.ErrnoException).code === "ENOENT") {
       return undefined;
     }
-    const detail = cause instanceof RangeError ? ` (${cause.message})` : "";
-    throw accessUnusable(`${path} cannot be read${detail}`, "correct KUBECONFIG or make the file readable", cause);
+    throw accessUnusable(
+      `${path} cannot be read${formatContentError(cause)}`,
+      "correct KUBECONFIG or make the file readable",
+      cause,
+    );
   }
   try {
     return parseConfig((await parseContent(text)) ?? {}, dirname(resolve(path)));
@@ -240,14 +244,26 @@ const findEntry = (entries: readonly Entry[], name: string): Json | undefined =>
 function readPem(content: Json, dataField: string, pathField: string): Buffer | undefined {
   const data = readText(content, dataField);
   const path = readText(content, pathField);
-  return data === undefined ? (path === undefined ? undefined : readNamedFile(path)) : Buffer.from(data, "base64");
+  return data === undefined
+    ? path === undefined
+      ? undefined
+      : readNamedFile(path, readPemFile)
+    : Buffer.from(data, "base64");
 }
 
-function readNamedFile(path: string): Buffer {
+/** Empty for the error of a system call, which the remedy covers. */
+const formatContentError = (error: unknown): string =>
+  error instanceof RangeError || error instanceof TextFailure ? ` (${error.message})` : "";
+
+function readNamedFile<Content>(path: string, read: (path: string) => Content): Content {
   try {
-    return readPemFile(path);
+    return read(path);
   } catch (cause) {
-    throw accessUnusable(`${path}, named in the kubeconfig, cannot be read`, "make it readable or correct it", cause);
+    throw accessUnusable(
+      `${path}, named in the kubeconfig, cannot be read${formatContentError(cause)}`,
+      "make it readable or correct it",
+      cause,
+    );
   }
 }
 
@@ -274,7 +290,7 @@ function readToken(user: Json): string | undefined {
   const [token, path] = [readText(user, "token"), readText(user, "tokenFile")];
   return path === undefined || (token !== undefined && !existsSync(path))
     ? token
-    : readNamedFile(path).toString("utf8").trim();
+    : readNamedFile(path, readConfigText).trim();
 }
 
 function readAuthorization(user: Json): Readonly<Record<string, string>> {

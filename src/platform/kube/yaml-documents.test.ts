@@ -32,8 +32,15 @@ test.each([
   expect(await parseYamlDocuments(text)).toEqual([expect.objectContaining({ a: value })]);
 });
 
-test.each(["\r", "\r\n", "\r\r\n"])("lines may end with %j, also in a configuration file", async (end) => {
-  const text = ["# values", "a: 1", "b:", "  c: text", ""].join(end);
-  expect(await parseYamlDocuments(text)).toEqual([{ a: 1, b: { c: "text" } }]);
-  expect(parseConfigYaml(text)).toEqual({ a: 1, b: { c: "text" } });
+const lines = ["# values", "a: 1", "b:", "  c: |", "    two", "    lines", ""];
+
+test("lines may end as on Windows, also in a configuration file", async () => {
+  const expected = { a: 1, b: { c: "two\nlines\n" } };
+  expect(await parseYamlDocuments(lines.join("\r\n"))).toEqual([expected]);
+  expect(parseConfigYaml(lines.join("\r\n"))).toEqual(expected);
+});
+
+test.each(["\r", "\r\r\n"])("lines that end with %j are refused, and not taken for one comment", async (end) => {
+  await expect(parseYamlDocuments(lines.join(end))).rejects.toThrow("line 1 has a carriage return");
+  expect(() => parseConfigYaml(lines.join(end))).toThrow("line 1 has a carriage return");
 });

@@ -1,5 +1,6 @@
 /** YAML with anchors and merge keys, and with limits on what they expand to. */
 import type * as Yaml from "yaml";
+import { assertLineFeeds } from "../../lib/decode-text.ts";
 import { isJson } from "../../lib/json-merge.ts";
 
 /** Resolving an alias takes time in proportion to their number. */
@@ -69,17 +70,15 @@ export async function parseYamlDocuments(text: string): Promise<readonly unknown
   });
 }
 
-/** Throws a SyntaxError of one line. It has the position, but not the text there, which may be a secret. */
+/** Throws a TextFailure, or a SyntaxError of one line. That has the position, but not the text there, which may be a secret. */
 export function parseBoundedYaml(
   yaml: typeof Yaml,
   text: string,
   options: Yaml.ParseOptions & Yaml.SchemaOptions,
 ): readonly unknown[] {
-  if (text.includes("\0")) {
-    throw new SyntaxError("it is a binary file");
-  }
   // A lone carriage return ends a line in YAML, but not in the library, where a first comment would swallow the whole file.
-  const documents = yaml.parseAllDocuments(text.replace(/\r\n?/g, "\n"), { ...options, merge: true });
+  assertLineFeeds(text);
+  const documents = yaml.parseAllDocuments(text, { ...options, merge: true });
   try {
     return documents.map((document) => {
       const [error] = document.errors;

@@ -1,12 +1,15 @@
 /** Files and pasted text as Windows, terminals and mail programs produce them, in each program that reads some. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../test/fixtures/messages.ts";
+import { SecretFiles } from "../../monitoring/prober/secret-files.ts";
 import { EtcdLogin } from "../../replication/quorum/etcd-login.ts";
 import { readPairPeer } from "../../replication/quorum/pair/pair-members.ts";
+import { certificateInFiles } from "../net/certificate-sources.ts";
+import { revokeCertificates } from "../net/pki-revocation.ts";
 import { parseInvitation } from "../net/renewal/invitation.ts";
 import { TlsCredentials } from "../net/tls.ts";
 import { readTargetUrl } from "../net/web-request.ts";
@@ -51,6 +54,22 @@ describe.each([
     expect(readTargetUrl({ urlPath: write("url", "https://hooks.example/a") }).href).toBe("https://hooks.example/a");
   });
 
+  test("the login of a probe", () => {
+    mkdirSync(join(directory, "login"), { recursive: true });
+    write("login/username", "ann");
+    write("login/password", "se cret");
+    expect(new SecretFiles(directory, 0).read("login", 0)).toEqual({ username: "ann", password: "se cret" });
+  });
+
+  test("a CA to which a revocation is added", async () => {
+    mkdirSync(join(directory, "edited"), { recursive: true });
+    for (const name of readdirSync(join(directory, "ca")).filter((each) => /[.](crt|key)$/.test(each))) {
+      write(`edited/${name}`, readFileSync(join(directory, "ca", name), "utf8"));
+    }
+    const path = await revokeCertificates(join(directory, "edited"), [{ service: "quorum", name: "third" }]);
+    expect(readFileSync(path, "utf8")).toMatch(/^-----BEGIN CERTIFICATE-----\r\n[^]*quorum\/third/);
+  });
+
   test("certificates and keys", async () => {
     const copy = (name: keyof TlsFiles): string => write(name, readFileSync(files[name], "utf8"));
     const credentials = await TlsCredentials.open({
@@ -59,6 +78,8 @@ describe.each([
       caPath: copy("caPath"),
     });
     credentials.close();
+    const copies = { ...files, certPath: join(directory, "certPath"), caPath: join(directory, "caPath") };
+    expect(await certificateInFiles(copies).read([])).toEqual(await certificateInFiles(files).read([]));
     expect(credentials.identity).toEqual({ service: "quorum", name: "third" });
   });
 });

@@ -1,7 +1,7 @@
 /** Certificates other than a process's own: those in other files, and those that its servers present. */
-import { readFile } from "node:fs/promises";
 import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 import type { Endpoint, TlsFiles } from "../../lib/endpoint.ts";
+import { readPemText } from "../linux/config-text.ts";
 import type { CertificateSource } from "./certificate-watch.ts";
 import { readExpiries } from "./certificate.ts";
 import { NetFailure } from "./net-failure.ts";
@@ -13,7 +13,7 @@ const TIMEOUT_MS = 10_000;
 
 export const certificateInFiles = ({ certPath, caPath }: TlsFiles): CertificateSource => ({
   key: `${certPath} ${caPath}`,
-  read: async () => readExpiries(await readFile(certPath, "utf8"), await readFile(caPath, "utf8")),
+  read: () => Promise.try(() => readExpiries(readPemText(certPath), readPemText(caPath))),
 });
 
 /** Makes a handshake of its own, because an established connection does not show a renewal. */

@@ -3,11 +3,12 @@
  * and names stay the same, also the CA's, so old and new certificates accept each other.
  */
 import { randomUUID, X509Certificate } from "node:crypto";
-import { readdir, readFile } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { CERTIFICATE_WARNING_MS } from "../../lib/certificate-expiry.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 import { identifyHost } from "../../lib/ip-address.ts";
+import { readPemText } from "../linux/config-text.ts";
 import { replaceFile } from "../linux/atomic-file.ts";
 import { hasKey, isIssuedBy, listHostNames, readCertificate, readCertificates } from "./certificate.ts";
 import { encodePeerUri, type PeerIdentity } from "./peer-identity.ts";
@@ -76,7 +77,7 @@ export async function extendCa(
   keyPem: string,
   days = LEAF_DAYS,
 ): Promise<RenewedCertificate | undefined> {
-  const bundle = await readFile(certPath, "utf8");
+  const bundle = readPemText(certPath);
   const { subject, issuer, validFromDate, validToDate } = new X509Certificate(bundle);
   const name = /^CN=(Twinrun CA \w+)$/.exec(subject)?.[1];
   const [notBeforeMs, leftMs] = [validFromDate.getTime(), validToDate.getTime() - Date.now()];
@@ -101,7 +102,7 @@ async function selectLeaves(
   const leaves = new Map<string, Leaf>();
   for (const file of (await readdir(directory)).filter((each) => each.endsWith(".crt")).sort()) {
     const path = join(directory, file);
-    const pem = await readFile(path, "utf8");
+    const pem = readPemText(path);
     const { identity, notBeforeMs = 0 } = readCertificate(pem) ?? {};
     if (
       identity !== undefined &&
@@ -151,7 +152,7 @@ async function renewLeaf(
 const expiryOf = (pem: string): string => new X509Certificate(pem).validToDate.toISOString();
 
 export const readIfExists = (path: string): Promise<string> =>
-  readFile(path, "utf8").catch((error: unknown) => {
+  Promise.try(readPemText, path).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
       throw error;
     }

@@ -19,6 +19,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { Failure } from "../../lib/failure.ts";
+import { readPemText } from "../linux/config-text.ts";
 import { encodePeerUri, isPeerName, type PeerIdentity } from "./peer-identity.ts";
 import { BACKDATED_MS, isNameBlocked, readRevocations } from "./revocation.ts";
 import type { TlsFiles } from "../../lib/endpoint.ts";
@@ -171,9 +172,7 @@ export async function ensureCaDirectory(directory: string, days: number = CA_DAY
 
 /** Issues a certificate by the CA of a directory, and replaces an earlier certificate of the same identity. */
 export async function issueCertificate(directory: string, spec: CertificateSpec): Promise<TlsFiles> {
-  const [certPem, keyPem] = await Promise.all(
-    ["ca.crt", "ca.key"].map((name) => readFile(join(directory, name), "utf8")),
-  );
+  const [certPem, keyPem] = ["ca.crt", "ca.key"].map((name) => readPemText(join(directory, name)));
   if (isNameBlocked(readRevocations(certPem ?? ""), spec.identity, Date.now())) {
     const name = encodePeerUri(spec.identity);
     throw new PkiFailure(

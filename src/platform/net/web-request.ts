@@ -5,6 +5,7 @@ import { request as requestSecurely } from "node:https";
 import { join } from "node:path";
 import { Failure, messageOf } from "../../lib/failure.ts";
 import { createProxyAgent } from "./proxy-agent.ts";
+import { TextFailure } from "../../lib/decode-text.ts";
 import { readConfigText } from "../linux/config-text.ts";
 
 /** Either `url`, or `urlPath`, a file with the URL. */
@@ -40,7 +41,8 @@ function readSecret(path: string): string {
   try {
     return readConfigText(path).trim();
   } catch (cause) {
-    throw new WebFailure({ code: "NotTaken" }, `${path} cannot be read: it must be a file that this process may read`, {
+    const problem = cause instanceof TextFailure ? cause.message : "it must be a file that this process may read";
+    throw new WebFailure({ code: "NotTaken" }, `${path} cannot be read: ${problem}`, {
       cause,
     });
   }

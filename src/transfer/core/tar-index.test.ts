@@ -35,7 +35,6 @@ test("a pax header gives the file after it its size", () => {
 
 test.each<{ what: string; block: Uint8Array; name: string }>([
   { what: "in UTF-8", block: header("Prüfstand.ovf", 1), name: "Prüfstand.ovf" },
-  { what: "in the code page of Windows", block: header("Pr", 1, [[2, "\xfcfstand.ovf"]]), name: "Prüfstand.ovf" },
   { what: "in a directory", block: header("./exported/web.ovf", 1), name: "exported/web.ovf" },
   {
     what: "with its directory in the prefix",
@@ -44,6 +43,10 @@ test.each<{ what: string; block: Uint8Array; name: string }>([
   },
 ])("a name $what", ({ block, name }) => {
   expect(parseTarHeader(block)).toEqual({ tag: "file", name, bytes: 1 });
+});
+
+test("a name in a code page is refused with the cause", () => {
+  expect(() => parseTarHeader(header("Prxfstand.ovf", 1, [[2, "ü"]]))).toThrow("not UTF-8");
 });
 
 test("names that do not fit into the header: of pax, as a Mac and Python write them, and of GNU", () => {

@@ -63,6 +63,13 @@ function describeEntry(type: string, path: string, bytes: number): TarEntry {
       `the archive holds something that is not a file (type ${JSON.stringify(type)})`,
     ).withSubcode("EntryType");
   }
+  if (name.includes("\ufffd")) {
+    throw new ImageFailure(
+      "FormatRefused",
+      `the archive holds ${JSON.stringify(name.slice(0, 80))}, whose name is not UTF-8, as when it is in Windows-1252: ` +
+        "unpack the archive, and import its OVF",
+    );
+  }
   if (name.length > NAME_LENGTH_MAX || !name.split("/").every((part) => PLAIN_PART.test(part))) {
     throw new ImageFailure(
       "FormatRefused",
@@ -123,15 +130,9 @@ function readName(block: Uint8Array): string {
   return parts.filter((part) => part !== "").join("/");
 }
 
-/** Names are usually UTF-8, but older Windows tools used the local code page. */
 function decodeName(field: Uint8Array): string {
   const end = field.indexOf(0);
-  const bytes = end < 0 ? field : field.subarray(0, end);
-  try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-  } catch {
-    return new TextDecoder("windows-1252").decode(bytes);
-  }
+  return new TextDecoder().decode(end < 0 ? field : field.subarray(0, end));
 }
 
 function readSize(block: Uint8Array): number {

@@ -4,7 +4,7 @@ import { ImageFailure } from "../core/image-failure.ts";
 import { MANIFEST_BYTES_MAX, OVA_FILES_MAX, OVF_BYTES_MAX } from "../core/image-limits.ts";
 import { type Digest, parseManifest } from "../core/ova-manifest.ts";
 import { parseTarExtension, parseTarHeader, TAR_BLOCK_BYTES, type TarExtension, tarStride } from "../core/tar-index.ts";
-import { decodeText, decodeXml } from "../../lib/decode-text.ts";
+import { decodeText, decodeUnchecked, TextFailure } from "../../lib/decode-text.ts";
 import type { FileSource, FoundFile, ImageLocation } from "./file-source.ts";
 
 export type PackageFile = { readonly name: string; readonly location: ImageLocation; readonly bytes: number };
@@ -18,7 +18,8 @@ export type OvfPackage = {
 
 /** Whether the file is a descriptor without an archive, whatever it is called. */
 export function isDescriptor(head: Uint8Array): boolean {
-  const text = decodeXml(head);
+  // One in UTF-16 without a byte order mark has a zero beside each character. It must be refused, and not taken for a raw disk.
+  const text = decodeUnchecked(head).replaceAll(/\0(?!\0)/g, "");
   return /^\s*</.test(text) && /<([\w.-]+:)?Envelope\s/.test(text);
 }
 
@@ -83,9 +84,8 @@ function addFile(files: PackageFile[], added: PackageFile): void {
   files.push(added);
 }
 
-export async function readDescriptor({ source, descriptor }: OvfPackage): Promise<string> {
-  return decodeXml(await readContent(source, descriptor, OVF_BYTES_MAX));
-}
+export const readDescriptor = ({ source, descriptor }: OvfPackage): Promise<string> =>
+  readTextFile(source, descriptor, OVF_BYTES_MAX);
 
 /** Resolves a file reference of the descriptor. */
 export function requireFile({ files, descriptor }: OvfPackage, name: string): PackageFile {
@@ -97,15 +97,21 @@ export function requireFile({ files, descriptor }: OvfPackage, name: string): Pa
   return found;
 }
 
-async function readContent(
+async function readTextFile(
   source: FileSource,
   { name, location, bytes }: PackageFile,
   bytesMax: number,
-): Promise<Uint8Array> {
+): Promise<string> {
   if (bytes > bytesMax) {
     throw new ImageFailure("TooLarge", `${name} is longer than ${bytesMax} bytes`);
   }
-  return source.read(location.path, location.part?.offset ?? 0, bytes);
+  try {
+    return decodeText(await source.read(location.path, location.part?.offset ?? 0, bytes));
+  } catch (cause) {
+    throw cause instanceof TextFailure
+      ? new ImageFailure("FormatRefused", `${name} cannot be read (${cause.message})`, { cause })
+      : cause;
+  }
 }
 
 export type VerifyOptions = {
@@ -130,7 +136,7 @@ export async function verifyChecksums(
     print(`${path} has no manifest: its files are not checked against checksums`);
     return;
   }
-  const lines = parseManifest(decodeText(await readContent(source, manifest, MANIFEST_BYTES_MAX)));
+  const lines = parseManifest(await readTextFile(source, manifest, MANIFEST_BYTES_MAX));
   const digests = new Map(
     lines.flatMap(({ name, digest }) => {
       const file = findFileNamed(files, name, manifest);

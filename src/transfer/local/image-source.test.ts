@@ -129,6 +129,14 @@ describe("a directory, as vSphere exports it", () => {
     return join(directory, folder, "ledger.ovf");
   };
 
+  test.each<{ encoding: BufferEncoding; cause: string }>([
+    { encoding: "utf16le", cause: "UTF-16 without a byte order mark" },
+    { encoding: "latin1", cause: "Windows-1252" },
+  ])("a descriptor in $cause is refused, and not taken for a disk", async ({ encoding, cause }) => {
+    const ovf = Buffer.from(`${ovfOf("disk.vmdk")}<!-- Prüfstand -->`, encoding);
+    await expect(inspect(write(encoding, { "ledger.ovf": ovf, "disk.vmdk": DISK }))).rejects.toThrow(cause);
+  });
+
   test("[ovf-directory] its files are found beside the descriptor, and checked", async () => {
     const ovf = ovfOf("disk.vmdk");
     const sums = line("ledger.ovf", ovf) + line("disk.vmdk", DISK);

@@ -257,6 +257,7 @@ describe("before the confirmation the user reads", () => {
   });
   const vault = (seconds: number): Json => ({ disasterRecovery: { points: [{ number: 7, at: ago(seconds) }] } });
   const COPY = "Its copy on node-b was last reported as Consistent as of 2026-01-01T11:50:00Z, 10m old.";
+  const COMPLETE = COPY.replace(", 10m", " (has all commits), 10m");
   const UNDATED = "Its copy on node-b was last reported as Consistent, of Unknown age.";
   const OVERRIDE = "OVERRIDE starts it from that copy, and all later writes are LOST.";
   const UNLESS = "Unless the quorum lets it start there, an";
@@ -285,7 +286,7 @@ describe("before the confirmation the user reads", () => {
       `is stopped, and is STARTED. ${COPY} ${UNLESS} ${OVERRIDE}`,
       { ...STOPPED_ALONE, survivor: { ...ENDED, ...quorum("True") } },
     ],
-    [`is down. It runs on node-b once the quorum agrees. ${COPY}`, { content: { hasAllCommits: true } }],
+    [`is down. It runs on node-b once the quorum agrees. ${COMPLETE}`, { content: { hasAllCommits: true } }],
     [
       `is stopped, and stays so. ${COPY} Whether node-a has later writes is Unknown: they would be LOST.`,
       { ...CHECKED, store: {} },
@@ -293,7 +294,7 @@ describe("before the confirmation the user reads", () => {
     ["is stopped, and stays so. Its copy on node-b is checked before anything is deleted.", CHECKED],
     [`is stopped, and stays so. ${COPY}`, STOPPED],
     [
-      `is down. It runs on node-b once the quorum agrees. ${COPY}`,
+      `is down. It runs on node-b once the quorum agrees. ${COMPLETE}`,
       { content: { hasAllCommits: true }, annotations, facts: WITH_VOLUME },
     ],
     [`is down. ${COPY} ${UNLESS} ${OVERRIDE}`, { status: vault(600) }],

@@ -7,13 +7,14 @@
  */
 import { randomUUID } from "node:crypto";
 import { accessSync, constants } from "node:fs";
-import { appendFile, readFile } from "node:fs/promises";
+import { appendFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { isFromFuture } from "../../../lib/elapsed.ts";
 import type { TlsFiles } from "../../../lib/endpoint.ts";
 import { replaceFile } from "../../linux/atomic-file.ts";
 import { hasKey, readCertificate } from "../certificate.ts";
 import { findRenewedService, type PeerIdentity } from "../peer-identity.ts";
+import { readPemText } from "../../linux/config-text.ts";
 import { extendCa, readIfExists } from "../pki-renewal.ts";
 import { PREVIOUS_KEY } from "../pki-rotation.ts";
 import { invitationPathOf } from "../pki.ts";
@@ -93,7 +94,7 @@ export async function writeHeldFiles(
 function openFileIssuer({ certPath, caPath }: TlsFiles): IssuerStore {
   const directory = dirname(caPath);
   // A key that is missing or hidden from this process is the usual case.
-  const readKey = (name: string): Promise<string> => readFile(join(directory, name), "utf8").catch(() => "");
+  const readKey = (name: string): Promise<string> => Promise.try(readPemText, join(directory, name)).catch(() => "");
   return {
     readCa: async () => {
       const keyPem = await readKey("ca.key");
@@ -126,7 +127,7 @@ function openFileIssuer({ certPath, caPath }: TlsFiles): IssuerStore {
 
 /** Returns the text for `twinrun join`. It replaces an earlier invitation of the same identity. */
 export async function inviteToDirectory(directory: string, identity: PeerIdentity, seconds: number): Promise<string> {
-  const invitation = createInvitation(identity, await readFile(join(directory, "ca.crt"), "utf8"));
+  const invitation = createInvitation(identity, readPemText(join(directory, "ca.crt")));
   const stored: StoredInvitation = { secret: invitation.secret, createdAtMs: invitation.createdAtMs, seconds };
   await replaceFile(invitationPathOf(directory, identity), `${JSON.stringify(stored)}\n`, { flush: true });
   return encodeInvitation(invitation);

@@ -3,6 +3,7 @@ import type { ImportRequest } from "../../api/transfer-protocol.ts";
 import { findTemplate } from "../../../transfer/files/template-file.ts";
 import type { OvfMachine } from "../../../transfer/core/ovf.ts";
 import { decodeText } from "../../../lib/decode-text.ts";
+import { messageOf } from "../../../lib/failure.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 import { validateCount } from "../../core/form-fields.ts";
 import type { ChosenImages } from "./chosen-files.ts";
@@ -19,10 +20,13 @@ export async function readTemplateFile(file: File): Promise<ImportTemplate> {
   if (file.size > TEMPLATE_BYTES_MAX) {
     throw usageError(`--template must be the manifest of a ProtectedVM, and ${file.name} is longer than 256 KiB`);
   }
-  return {
-    name: file.name,
-    content: await findTemplate(decodeText(new Uint8Array(await file.arrayBuffer())), file.name),
-  };
+  let text: string;
+  try {
+    text = decodeText(new Uint8Array(await file.arrayBuffer()));
+  } catch (error) {
+    throw usageError(`${file.name} cannot be read (${messageOf(error)})`);
+  }
+  return { name: file.name, content: await findTemplate(text, file.name) };
 }
 
 export type ImportDraft = {
