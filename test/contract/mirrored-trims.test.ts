@@ -9,7 +9,6 @@ import { PageSet } from "../../src/platform/memory/page-runs.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { FrameDecoder } from "../../src/replication/core/frame-decoder.ts";
 import type { Frame, FrameParts } from "../../src/replication/core/frames.ts";
-import { PROTOCOL_REVISION } from "../../src/replication/core/revision.ts";
 import { CheckpointMeter } from "../../src/replication/engine/session/checkpoint-stats.ts";
 import { Replication } from "../../src/replication/engine/session/replication.ts";
 import { LoggedPrimary } from "../fixtures/replication/logged-primary.ts";
@@ -35,10 +34,7 @@ test("a VM's trim changes both replicas or neither, depending on whether QEMU's 
   expect(primary.listDifferences()).toEqual([]);
 });
 
-test.each([
-  [PROTOCOL_REVISION, "diskTrim"],
-  [8, "diskZero"],
-])("a standby of revision %i gets a mirrored trim as %s, and zeros as zeros", async (revision, tag) => {
+test("a standby gets a mirrored trim as a trim, and zeros as zeros", async () => {
   const { disks } = primary;
   const decoder = new FrameDecoder();
   const frames: Frame[] = [];
@@ -46,7 +42,7 @@ test.each([
   const replication = new Replication({
     guest: { shim: { gate: {} }, memory: { pageCount: 1 } },
     disks,
-    connection: { revision, backlogBytes: 0, send, cork: () => undefined },
+    connection: { backlogBytes: 0, send, cork: () => undefined },
     contract: {},
     missingPages: new PageSet(1),
     stats: new CheckpointMeter(undefined),
@@ -60,7 +56,7 @@ test.each([
   });
   replication.end(0);
   expect(frames).toMatchObject([
-    { tag, offset: MIB, bytes: MIB },
+    { tag: "diskTrim", offset: MIB, bytes: MIB },
     { tag: "diskZero", offset: 2 * MIB, bytes: MIB },
   ]);
   // A verification tolerates a difference only there.

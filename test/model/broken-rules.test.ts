@@ -1,7 +1,6 @@
 /** Mutation tests: each breaks one rule on purpose, and the model must detect it. */
 import { describe, expect, test } from "@jest/globals";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
-import { assumeResponse } from "../../src/replication/core/revision.ts";
 import { step } from "../../src/replication/core/side.ts";
 import type { Effect, Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
 import { bootWithoutProof, leaseAtDeclaration, releaseBeforeAck } from "../fixtures/replication/durable-mutants.ts";
@@ -43,16 +42,19 @@ function runAloneWithoutQuorum(done: Step): Step {
   return { side, effects: [...done.effects.filter(({ tag }) => tag !== "askQuorum"), { tag: "openOutput" }] };
 }
 
-/** The primary takes the response to its request for granted, as it does with a standby of an earlier release. */
+/** The primary takes the response to its request for granted. */
 const withoutWaitingFor =
   (request: "checkLoad" | "loadState"): Rules["step"] =>
   (side, event) => {
     const done = step(side, event);
     const sent = done.effects.find((effect) => effect.tag === "send" && effect.message.tag === request);
-    const message = sent?.tag === "send" ? assumeResponse(sent.message, 0) : undefined;
-    if (sent?.tag !== "send" || message === undefined) {
+    if (sent?.tag !== "send" || sent.message.tag !== request) {
       return done;
     }
+    const message = {
+      tag: request === "checkLoad" ? "loadChecked" : "stateLoaded",
+      session: sent.message.session,
+    } as const;
     const next = step(done.side, { tag: "received", link: sent.link, message });
     return { side: next.side, effects: [...done.effects.filter((effect) => effect !== sent), ...next.effects] };
   };

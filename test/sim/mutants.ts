@@ -126,8 +126,10 @@ export const highAvailabilityMutants: Readonly<Record<string, Rules>> = {
     return isLost ? { ...stepped, effects: [...stepped.effects, { tag: "resumeGuest" }, openOutput] } : stepped;
   }),
   "a standby accepts guestDied from any session": withStep((side, event) => {
-    const { tag, epoch } = event.tag === "received" && event.message.tag === "guestDied" ? event.message : {};
-    return step(side, tag === undefined ? event : ({ ...event, message: { tag, epoch } } as SideEvent));
+    if (event.tag !== "received" || event.message.tag !== "guestDied" || !("session" in side.state)) {
+      return step(side, event);
+    }
+    return step(side, { ...event, message: { ...event.message, session: side.state.session } });
   }),
 };
 

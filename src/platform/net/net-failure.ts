@@ -15,6 +15,8 @@ export type NetFailureDetail =
   | { readonly code: "CertificateRefused"; readonly reason: string }
   /** The peer does not use TLS 1.3. */
   | { readonly code: "NotTls"; readonly reason: string }
+  /** The two ends have no application protocol (ALPN) in common. */
+  | { readonly code: "NoCommonProtocol" }
   | { readonly code: "HandshakeTimedOut"; readonly afterMs: number }
   | { readonly code: "ConnectRefused"; readonly host: string; readonly port: number }
   | { readonly code: "ConnectTimedOut"; readonly host: string; readonly port: number; readonly afterMs: number }
@@ -132,6 +134,9 @@ function tlsFailure(code: string, error: unknown, { host, port }: Target): NetFa
       { cause: error },
     );
   }
+  if (code.includes("NO_APPLICATION_PROTOCOL")) {
+    return noCommonProtocol({ host, port }, error);
+  }
   if (code.includes("ALERT")) {
     return new NetFailure(
       { code: "CertificateRefused", reason: code },
@@ -147,6 +152,15 @@ function tlsFailure(code: string, error: unknown, { host, port }: Target): NetFa
     );
   }
   return connectionLost(reason, error);
+}
+
+/** The message has no port, which for a client differs with each attempt. */
+export function noCommonProtocol({ host }: Target, cause?: unknown): NetFailure {
+  return new NetFailure(
+    { code: "NoCommonProtocol" },
+    `the peer at ${host} has no protocol in common with this release: upgrade it to 0.5.0 or later, or correct the port`,
+    { cause },
+  );
 }
 
 function connectionLost(reason: string, error: unknown): NetFailure {

@@ -14,12 +14,11 @@ import { present } from "../../lib/assert.ts";
 import type { ClosedReason, FrameConnection, FrameSource } from "./frame-connection.ts";
 import { NetFailure } from "./net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "../../replication/engine/session/peer-links.ts";
-import { PROTOCOL_REVISION, REVISION_PROTOCOLS } from "../../replication/core/revision.ts";
+import { REVISION_PROTOCOLS } from "../../replication/core/revision.ts";
 import { ensureCaDirectory, filesOf, issueCertificate } from "./pki.ts";
 import { connectSecurely } from "./secure-connect.ts";
 import { SecureListener, type SecureListenerOptions } from "./secure-listener.ts";
 import { TlsCredentials } from "./tls.ts";
-import { parseRevision } from "../../lib/alpn.ts";
 
 const node = (name: string) => ({ service: "node", name }) as const;
 
@@ -239,31 +238,64 @@ describe("peer links", () => {
 });
 
 describe("protocol negotiation", () => {
-  test("two current peers agree on the newest revision", async () => {
-    const pair = await openPair(textDecoder);
-    await until(() => pair.dialled.length === 1 && pair.accepted.length === 1, "connected");
-    expect([pair.dialled[0]?.revision, pair.accepted[0]?.revision]).toEqual([PROTOCOL_REVISION, PROTOCOL_REVISION]);
-  });
-
-  test.each([
-    ["a peer that predates revisions", undefined, undefined, 0],
-    ["an older listener", undefined, REVISION_PROTOCOLS, 0],
-    ["an older dialler", REVISION_PROTOCOLS, undefined, 0],
-    ["a newer dialler", REVISION_PROTOCOLS, ["twinrun/99", ...REVISION_PROTOCOLS], PROTOCOL_REVISION],
-    ["a newer listener", ["twinrun/99", ...REVISION_PROTOCOLS], REVISION_PROTOCOLS, PROTOCOL_REVISION],
-  ])("%s is connected to", async (_who, listens, dials, revision) => {
-    const sockets: TLSSocket[] = [];
-    const { port } = await listen({ protocols: listens, onSocket: (socket) => sockets.push(socket) });
+  const OF_0_5_0 = Array.from({ length: 12 }, (_, index) => `twinrun/${11 - index}`);
+  const ACCEPTED = [
+    ["0.5.0", OF_0_5_0],
+    ["a later release", ["twinrun/99", ...REVISION_PROTOCOLS]],
+  ] as const;
+  const REFUSED = [
+    ["0.4.0", OF_0_5_0.slice(2)],
+    ["a release without ALPN", undefined],
+  ] as const;
+  const dial = async (port: number, protocols: readonly string[] | undefined): Promise<TLSSocket> => {
+    const [target, credentials] = [{ host: "127.0.0.1", port }, await credentialsOf("a")];
     const { socket } = await connectSecurely({
-      target: { host: "127.0.0.1", port },
-      credentials: await credentialsOf("a"),
-      expected: { service: "node" },
+      target,
+      credentials,
+      expected: node("b"),
       timeoutMs: 20_000,
-      protocols: dials,
+      protocols,
     });
     closing.push(() => socket.destroy());
-    await until(() => sockets.length === 1, "accepted");
-    expect([socket, ...sockets].map(({ alpnProtocol }) => parseRevision(alpnProtocol))).toEqual([revision, revision]);
+    return socket;
+  };
+  const openListener = async (): Promise<Pair<string>> => openPair(textDecoder, { links: [] });
+  const expectRefusal = async ({ problems, accepted, dialled }: Pair<string>): Promise<void> => {
+    await until(() => problems.length + accepted.length + dialled.length > 0, "decided");
+    expect([problems[0]?.detail.code, accepted, dialled]).toEqual(["NoCommonProtocol", [], []]);
+    expect(problems[0]?.message).toContain("upgrade it to 0.5.0");
+  };
+
+  test.each(ACCEPTED)("a dialer of %s is accepted", async (_who, protocols) => {
+    const pair = await openListener();
+    expect((await dial(pair.listener.port, protocols)).alpnProtocol).toBe("twinrun/11");
+    await until(() => pair.accepted.length === 1, "accepted");
+  });
+
+  test.each(ACCEPTED)("a listener of %s is connected to", async (_who, protocols) => {
+    const selected: unknown[] = [];
+    const { port } = await listen({ protocols, onSocket: (socket) => selected.push(socket.alpnProtocol) });
+    const pair = await openPair(textDecoder, { port });
+    await until(() => pair.dialled.length === 1 && selected.length === 1, "connected");
+    expect(selected).toEqual(["twinrun/11"]);
+  });
+
+  test.each(REFUSED)("a dialer of %s is refused", async (_who, protocols) => {
+    const pair = await openListener();
+    await codeOf(dial(pair.listener.port, protocols));
+    await expectRefusal(pair);
+  });
+
+  test.each(REFUSED)("a listener of %s is refused", async (_who, protocols) => {
+    const { port } = await listen({ protocols });
+    await expectRefusal(await openPair(textDecoder, { port }));
+  });
+
+  test("a listener that requires no protocol accepts a client without one, as the quorum does", async () => {
+    const { port, peers } = await listen({ protocols: ["twinrun-pair/1"] });
+    await dial(port, undefined);
+    await until(() => peers.length === 1, "accepted");
+    expect(peers).toEqual(["a"]);
   });
 });
 

@@ -1,6 +1,6 @@
 /**
  * Revoked certificates. They are comment lines in the CA file, which every process already trusts and reloads,
- * and which older releases and other programs still read:
+ * and which other programs still read:
  *
  *   # revoked node/host-a 2026-01-31T08:30:00.000Z     every certificate of that name that was issued up to then
  *   # revoked site/hamburg all                         every certificate of that name

@@ -16,7 +16,7 @@ import { createServer, type Server, type TlsOptions, type TLSSocket } from "node
 import type { AddressInfo, Socket } from "node:net";
 import { RENEWAL_PROTOCOL } from "../../lib/alpn.ts";
 import { isIssuedByAny, readCertificate } from "./certificate.ts";
-import { NetFailure, parseNetFailure, type Target } from "./net-failure.ts";
+import { NetFailure, noCommonProtocol, parseNetFailure, type Target } from "./net-failure.ts";
 import { AUTHENTICATION_TIMEOUT_MS, SocketPool } from "./connection-limit.ts";
 import { unmapIpv4Address } from "./frame-connection.ts";
 import { listenOn } from "./listen.ts";
@@ -57,8 +57,10 @@ export type SecureListenerOptions = {
   /** Additional accepted services, with any name. */
   readonly extraServices?: readonly PeerService[] | undefined;
   readonly limits?: Partial<ListenLimits> | undefined;
-  /** Application protocols (ALPN), the preferred one first. A client that offers none is also accepted. */
+  /** Application protocols (ALPN), the preferred one first. A client that offers only others is refused. */
   readonly protocols?: readonly string[] | undefined;
+  /** Also refuses a client that offers none. The quorum's clients and the checks of a server's certificate offer none. */
+  readonly requiresProtocol?: boolean | undefined;
   /** `host` is the local address that accepted the connection, and `tenant` the one whose CA issued the peer's certificate. */
   readonly onSocket: (socket: TLSSocket, peer: PeerIdentity, host: string, tenant: string | undefined) => void;
   /** A connection was refused, or an address cannot be bound. Called for the log, which limits the rate. */
@@ -225,6 +227,9 @@ export class SecureListener {
       }
       if (this.#options.extraServices?.includes(peer.service) !== true) {
         assertPeer(peer, this.#options.expected.service, this.#options.expected.name);
+      }
+      if (this.#options.requiresProtocol === true && typeof socket.alpnProtocol !== "string") {
+        throw noCommonProtocol(remote);
       }
       if (this.#connectionCount >= this.#limits.connectionsMax) {
         const limit = this.#limits.connectionsMax;

@@ -34,7 +34,7 @@ describe("a standby that may have to take over", () => {
   });
 
   test.each<Message>([
-    { tag: "guestDied", epoch: 7 },
+    { tag: "guestDied", epoch: 7, session },
     { tag: "handOver", session, epoch: 7, term: 3 },
   ])("announces it immediately on $tag", (message) => {
     const effects = effectsOf(holds(["one", "two"]), received(message));

@@ -1,14 +1,12 @@
 import { expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { compareLayouts } from "./machine-layout.ts";
-import { encodeMessageText, parseMessageText } from "./message-codec.ts";
-import type { CpuLayout, MachineLayout, Message } from "./messages.ts";
-import { downgradeMessage } from "./revision.ts";
+import type { CpuLayout, MachineLayout } from "./messages.ts";
 
-const older: MachineLayout = { qemuVersion: "10.0.0", machine: "pc-q35-10.0", ramBlocks: [], disks: [], devices: [] };
+const bare: MachineLayout = { qemuVersion: "10.0.0", machine: "pc-q35-10.0", ramBlocks: [], disks: [], devices: [] };
 const word = (bits: number): Pick<CpuLayout, "features"> => ({ features: [{ name: "CPUID.1.ECX", bits }] });
 const usual = { count: 2, model: "EPYC", tscKhz: 2_000_000, isTscConfigured: false, hasTscScaling: false, ...word(1) };
-const layout = (cpu: Partial<CpuLayout>): MachineLayout => ({ ...older, cpu: { ...usual, ...cpu } });
+const layout = (cpu: Partial<CpuLayout>): MachineLayout => ({ ...bare, cpu: { ...usual, ...cpu } });
 const configured = { isTscConfigured: true, hasTscScaling: true };
 const hyperv = { features: [...usual.features, { name: "hv-reenlightenment", bits: 1 }] };
 
@@ -34,9 +32,6 @@ test.each<[Names, Partial<CpuLayout>, Partial<CpuLayout>]>([
   expect(compareLayouts(layout(primary), layout(standby))?.message).toEqual(textWith(message));
 });
 
-test("a peer of an older release gets no CPU, and is accepted without one", () => {
-  const hello: Message = { tag: "hello", version: 4, guest: "web", node: "a", term: 1, shape: layout({}) };
-  expect(parseMessageText(encodeMessageText(downgradeMessage(hello, 5)))).toEqual(hello);
-  expect(parseMessageText(encodeMessageText(downgradeMessage(hello, 4)))).toEqual({ ...hello, shape: older });
-  expect(compareLayouts(older, layout({}))).toBeUndefined();
+test("a QEMU that does not describe its CPUs is accepted", () => {
+  expect(compareLayouts(bare, layout({}))).toBeUndefined();
 });

@@ -24,16 +24,16 @@
  *    8 diskHashes           0  u8 disk, 3 zero bytes, u32 firstGranule, u32 count, 16 bytes per granule (from the standby)
  *    9 diskHashesWanted     0  u8 disk, 3 zero bytes, u32 granuleBytes
  *   10 diskHashesEnd        0  u8 disk, 3 zero bytes                                                    (from the standby)
- *   11 bulkEnd              0  nothing                                                     (revision 9)
+ *   11 bulkEnd              0  nothing
  *   12 pageDeltas         > 0  u32 pageCount, u32 pages[pageCount], u64 masks[pageCount], 64 bytes per set bit
  *   13 stateDelta         > 0  u32 rawBytes, u32 masks[ceil(rawBytes / 2048)], 64 bytes per set bit
- *   14 verifyWanted       > 0  u32 area, u64 offset, u64 bytes                              (revision 1)
- *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                      (revision 1, from the standby)
- *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII                 (revision 3)
- *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8                  (revision 4)
- *   24 diskGrow           > 0  as diskZero: the range that is added at the end of the disk (revision 7)
- *   25 diskTrim          >= 0  as diskZero, but the range may have any content afterwards  (revision 9)
- *   26 diskBatch         >= 0  writes and flushes, see disk-records.ts                     (revision 9)
+ *   14 verifyWanted       > 0  u32 area, u64 offset, u64 bytes
+ *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                      (from the standby)
+ *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII
+ *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8
+ *   24 diskGrow           > 0  as diskZero: the range that is added at the end of the disk
+ *   25 diskTrim          >= 0  as diskZero, but the range may have any content afterwards
+ *   26 diskBatch         >= 0  writes and flushes, see disk-records.ts
  *
  * The epoch is the one whose state the frame is part of; 0 is the bulk copy before the first. 32 bits would be used up
  * within a year at 200 checkpoints a second. A run is `counts[i]` guest pages from global page number `starts[i]`; page
@@ -44,7 +44,7 @@
  * epochEnd is the sum of the payload lengths of the epoch's other frames, so that a standby detects a frame that its
  * primary never sent. Anything not described here is an error; unknown data is never skipped.
  *
- * A diskWrite to disk 254 replaces the UEFI variables, and one to disk 255 the permanent state of the TPM (revision 7).
+ * A diskWrite to disk 254 replaces the UEFI variables, and one to disk 255 the permanent state of the TPM.
  *
  * bulkEnd: the disks are copied. All later disk frames of epoch 0 are the guest's writes and firmware changes in their order, so
  * the standby's volumes can boot wherever the stream ends. It is repeated after the memory. The standby returns each one when it
@@ -52,8 +52,7 @@
  *
  * verifyWanted requests hashes of the standby's state at that epoch, and is not part of it. Area 0 is all memory pages, in
  * units of a page; area n is disk n - 1, in units of 64 KiB. The response starts at the same offset, with as many hashes as there
- * was time for before a later epoch changed the rest; at least one. Frames of a revision (revision.ts) go only to a peer that
- * supports it.
+ * was time for before a later epoch changed the rest; at least one.
  *
  * recoveryPoint: the vault has a complete point of the disks at the end of that epoch. Either side sends it. It is not part of
  * the epoch either; replication/engine/journal/sender-role.ts describes its effect.

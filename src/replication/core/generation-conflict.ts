@@ -86,7 +86,7 @@ export const missesOverride = ({ generation, record }: Side, hello: Hello): bool
   generation !== undefined &&
   (hello.generation?.overrideTerm ?? 0) > Math.max(generation.overrideTerm, record?.override?.term ?? 0);
 
-/** The refusal of a primary that is behind this replica. A primary of an older release sends no generation. */
+/** The refusal of a primary that is behind this replica. */
 export function decideGenerationRefusal(
   side: Side,
   hello: Hello,

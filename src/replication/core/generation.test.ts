@@ -2,9 +2,9 @@ import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { present } from "../../lib/assert.ts";
 import { advanceAsOwner, findPeerConflict, findRecordConflict, type Generation, hasGoneBack } from "./generation.ts";
+import { withoutGeneration } from "./messages.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
-import { downgradeMessage } from "./revision.ts";
 import type { Side, Step } from "./side-state.ts";
 import { step } from "./side.ts";
 
@@ -99,28 +99,17 @@ describe("the state machine", () => {
       expect(step({ ...waiting, generation: owner }, { tag: "volumesReleased" }).side.generation).toEqual(owner);
     });
 
-    test("the refusal does not pause the VM, and an older primary can parse it", () => {
+    test("the refusal does not pause the VM", () => {
       const refusal = { tag: "refuse", code: "Retired", message: "retained", term: 3 } as const;
       const alone = buildSide("a", { role: "primary", tag: "alone", last: null }, ["one"], 0);
       expect(receive(alone, refusal).side.state.tag).toBe("alone");
-      expect(downgradeMessage(refusal, 7)).toEqual({ ...refusal, code: "NotStandby" });
     });
   });
 
-  test("accepts a primary of an older release, and accepts it again after its upgrade", () => {
-    const first = receive(waiting, hello);
-    expect(first.side.generation).toMatchObject({ term: 2, isOwner: false });
-    const second = receive(first.side, { ...hello, generation: advanceAsOwner(undefined, record) });
-    expect([...first.effects, ...second.effects]).toMatchObject([
-      { message: { tag: "welcome" } },
-      { message: { tag: "welcome" } },
-    ]);
-  });
-
-  test.each([hello, inSync])("sends $tag to an older release without the generation", (old) => {
-    const message = { ...old, generation: owner };
-    expect(downgradeMessage(message, 5)).toStrictEqual(old);
-    expect(parseMessageText(encodeMessageText(downgradeMessage(message, 6)))).toEqual(message);
+  test("can send inSync with and without its generation", () => {
+    const message = { ...inSync, generation: owner };
+    const sent = [message, withoutGeneration(message)].map(encodeMessageText);
+    expect(sent.map(parseMessageText)).toStrictEqual([message, inSync]);
   });
 
   test("refuses a stale peer while it runs alone, unless it is the side that dials", () => {

@@ -165,8 +165,8 @@ const WHY_NOT: ReadonlyMap<string, string> = new Map<ProbeReason, string>([
   ["falseAlarm", "host probes are suspended for an hour after a false alarm"],
   ["noWitness", "host probes need a witness"],
   ["oneLink", "host probes need two links"],
-  ["disabled", "host probes need FaultTolerant, the setting probeHosts, and no failover.detectionTimeoutMs"],
-  ["peerDisabled", "the other replica has host probes turned off, or runs a release before 0.5.0"],
+  ["disabled", "host probes need FaultTolerant, and no failover.detectionTimeoutMs"],
+  ["peerDisabled", "the other replica does not use host probes"],
 ]);
 
 const DETECTION_PREFIX = "a failed host is detected ";

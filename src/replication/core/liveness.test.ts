@@ -27,7 +27,7 @@ test("a silent link times out, and not before the predicted time", () => {
 type Heartbeat = Parameters<typeof recordLinkHeartbeat>[2];
 
 /** Simulates two sides that exchange heartbeats, and returns the first one's round-trip estimate. */
-function measure(heartbeatMs: number, oneWayMs: number, encode: (sent: Heartbeat) => Heartbeat): number | null {
+function measure(heartbeatMs: number, oneWayMs: number): number | null {
   const sides: [Liveness, Liveness] = [addLink({}, "r0", 0), addLink({}, "r0", 0)];
   const inFlight: { readonly to: 0 | 1; readonly atMs: number; readonly heartbeat: Heartbeat }[] = [];
   for (let nowMs = 0; nowMs < 20 * heartbeatMs; nowMs += 0.5) {
@@ -41,7 +41,7 @@ function measure(heartbeatMs: number, oneWayMs: number, encode: (sent: Heartbeat
       sides[from] = step?.liveness ?? sides[from];
       for (const action of step?.actions ?? []) {
         if (action.tag === "sendHeartbeat") {
-          inFlight.push({ to: from === 0 ? 1 : 0, atMs: nowMs + oneWayMs, heartbeat: encode(action) });
+          inFlight.push({ to: from === 0 ? 1 : 0, atMs: nowMs + oneWayMs, heartbeat: action });
         }
       }
     }
@@ -56,10 +56,6 @@ test.each([
 ])(
   "[heartbeat-round-trip] with heartbeats every %d ms the round trip is that of the link alone: twice %d ms",
   (heartbeatMs, oneWayMs) => {
-    expect(measure(heartbeatMs, oneWayMs, (sent) => sent)).toBeCloseTo(2 * oneWayMs, 3);
+    expect(measure(heartbeatMs, oneWayMs)).toBeCloseTo(2 * oneWayMs, 3);
   },
 );
-
-test("the round trip is unknown if the peer does not report its wait", () => {
-  expect(measure(71, 0.5, ({ sequence, echo }) => ({ sequence, echo }))).toBeNull();
-});

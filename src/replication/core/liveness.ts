@@ -58,7 +58,7 @@ export function recordLinkActivity(liveness: Liveness, link: string, nowMs: numb
 export function recordLinkHeartbeat(
   liveness: Liveness,
   link: string,
-  heartbeat: { readonly sequence: number; readonly echo: number; readonly waitedUs?: number | undefined },
+  heartbeat: { readonly sequence: number; readonly echo: number; readonly waitedUs: number },
   nowMs: number,
 ): Liveness {
   const state = liveness[link];
@@ -67,8 +67,7 @@ export function recordLinkHeartbeat(
   }
   const { sequence, echo, waitedUs } = heartbeat;
   const echoed = state.sent.find((each) => each.sequence === echo);
-  const hasSample = echoed !== undefined && waitedUs !== undefined;
-  const sample = hasSample ? [Math.max(0, nowMs - echoed.atMs - waitedUs / 1000)] : [];
+  const sample = echoed === undefined ? [] : [Math.max(0, nowMs - echoed.atMs - waitedUs / 1000)];
   const rttSamplesMs = [...state.rttSamplesMs, ...sample].slice(-RTT_SAMPLES_MAX);
   const rttMs = rttSamplesMs.length === 0 ? null : Math.min(...rttSamplesMs);
   const received = { lastSeenAtMs: nowMs, receivedSequence: sequence, sequenceAtMs: nowMs };

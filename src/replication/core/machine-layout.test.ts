@@ -48,14 +48,10 @@ test.each<{ what: string; primary?: Partial<MachineLayout>; standby?: Partial<Ma
     message: ["0", "vmgenid", "1"],
   },
 ])("$what", ({ primary, standby, message }) => {
-  const refusal = compareLayouts({ ...shape, ...primary }, { ...shape, ...standby }, { checksLoad: true });
+  const refusal = compareLayouts({ ...shape, ...primary }, { ...shape, ...standby });
   if (message === undefined) {
     expect(refusal).toBeUndefined();
   } else {
     expect(refusal?.message).toEqual(textWith(message));
   }
-});
-
-test("a newer QEMU is refused for a primary of a release without the load check", () => {
-  expect(compareLayouts(shape, { ...shape, qemuVersion: "10.1.0" })?.message).toEqual(textWith(["10.0.0", "10.1.0"]));
 });

@@ -8,24 +8,18 @@ import type { QuorumRecord } from "./quorum-record.ts";
 
 export type LayoutRefusal = { readonly code: RefusalCode; readonly message: string };
 
-type LayoutContext = {
-  readonly record?: QuorumRecord | null;
-  /** The primary requires the standby to prove that it loads the device state. */
-  readonly checksLoad?: boolean | undefined;
-};
-
 /** Returns the first difference and its fix, or undefined if the standby can run the guest. */
 export function compareLayouts(
   primary: MachineLayout,
   standby: MachineLayout,
-  { record = null, checksLoad = false }: LayoutContext = {},
+  record: QuorumRecord | null = null,
 ): LayoutRefusal | undefined {
   if (primary.machine !== standby.machine) {
     const difference = `machine type is ${primary.machine} on the primary and ${standby.machine} on the standby`;
     return { code: "MachineMismatch", message: `${difference}: start both with the same versioned machine type` };
   }
   return (
-    compareVersions(primary, standby, checksLoad) ??
+    compareVersions(primary, standby) ??
     compareCpus(primary, standby) ??
     compareRam(primary, standby) ??
     compareDevices(primary, standby) ??
@@ -35,24 +29,16 @@ export function compareLayouts(
 }
 
 /** As in a live migration, a QEMU loads the state of an older one. A newer one may save more at any later checkpoint. */
-function compareVersions(
-  primary: MachineLayout,
-  standby: MachineLayout,
-  checksLoad: boolean,
-): LayoutRefusal | undefined {
+function compareVersions(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   const order = standby.qemuVersion.localeCompare(primary.qemuVersion, "en", { numeric: true });
-  if (order === 0 || (order > 0 && checksLoad)) {
+  if (order >= 0) {
     return undefined;
   }
   const difference = `QEMU is ${primary.qemuVersion} on the primary and ${standby.qemuVersion} on the standby`;
-  const fix =
-    order > 0
-      ? "upgrade Twinrun on the primary's node, so that the VM can move to the newer QEMU"
-      : "a VM cannot move to an older QEMU; upgrade the standby's, or restart the VM";
+  const fix = "a VM cannot move to an older QEMU; upgrade the standby's, or restart the VM";
   return { code: "MachineMismatch", message: `${difference}: ${fix}` };
 }
 
-/** A primary of an older release reports no CPU. The pair is compared when that engine is upgraded. */
 function compareCpus(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   const message = primary.cpu && standby.cpu && findCpuDifference(primary.cpu, standby.cpu);
   return message === undefined ? undefined : { code: "MachineMismatch", message };

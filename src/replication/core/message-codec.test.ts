@@ -42,8 +42,7 @@ test("every message round-trips", async () => {
   );
 });
 
-/** Fields that a peer of an earlier revision leaves out. */
-const OPTIONAL = ["disksDisputed.ranges", "heartbeat.waitedUs", "heartbeat.timeoutMs", "guestDied.session"];
+const OPTIONAL = ["disksDisputed.ranges"];
 
 test("a message with a missing or extra field is refused, and the field is named", async () => {
   for (const [tag, messages] of Object.entries<fc.Arbitrary<Message>>(messagesByTag)) {

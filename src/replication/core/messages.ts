@@ -89,7 +89,7 @@ const aLayout = anObject({
   disks: aList(anObject({ id: aName, bytes: orNull(aNumber) })),
   /** QEMU device models and their counts, in a fixed order. State of a missing device cannot be loaded. */
   devices: aList(anObject({ model: aName, count: aNumber })),
-  /** Peers of an older revision send none (revision.ts). */
+  /** Absent if QEMU does not describe its CPUs. */
   cpu: optional(aCpu),
 });
 
@@ -131,13 +131,13 @@ export const aMessage = aVariant({
     node: aName,
     term: aNumber,
     shape: aLayout,
-    /** Peers of an older revision send none (revision.ts). */
+    /** Absent if the sender has none yet, and is not the owner. */
     generation: optional(aGeneration),
-    /** The primary sends checkLoad and loadState. Those of an older revision do not. */
+    /** Always true, and never read. Revision 11 requires it: without it, a standby of 0.5.0 refuses an older QEMU. */
     checksLoad: optional(aBoolean),
-    /** The nonce of the primary's engine, as in its sessions' IDs. Peers of an older revision send none. */
+    /** The nonce of the primary's engine, as in its sessions' IDs. */
     engine: optional(aName),
-    /** See provenance.ts. Peers of an older revision send none. */
+    /** See provenance.ts. Absent without a replica record. */
     serial: optional(aPrimarySerial),
     /** The standby responds only when it has this image; see cd-change.ts. */
     cd: optional(aCdId),
@@ -149,9 +149,9 @@ export const aMessage = aVariant({
     holds: orNull(aStandbyPosition),
     /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
     disksKnown: aBoolean,
-    /** See provenance.ts. Peers of an older revision send none. */
+    /** See provenance.ts. The engine adds this and the next fields to the welcome of the state machine. */
     proof: optional(aContentProof),
-    /** See overwrite-permit.ts. Peers of an older revision send none. */
+    /** See overwrite-permit.ts. */
     evidence: optional(aStandbyEvidence),
     /** Set if the standby has stored a dispute. */
     disputed: optional(aDisputedRanges),
@@ -159,13 +159,13 @@ export const aMessage = aVariant({
   refuse: { code: aRefusalCode, message: aString, term: aNumber },
   /**
    * `waitedUs`: microseconds since the sender received the echoed number. `timeoutMs`: the sender's detection timeout (timing.ts).
-   * The others offer host probes (host-probe.ts). Each is only sent to peers that support it (revision.ts).
+   * The others offer host probes (host-probe.ts).
    */
   heartbeat: {
     sequence: aNumber,
     echo: aNumber,
-    waitedUs: optional(aNumber),
-    timeoutMs: optional(aNumber),
+    waitedUs: aNumber,
+    timeoutMs: aNumber,
     probeMs: optional(aNumber),
     probeReason: optional(aName),
     agentId: optional(aNumber),
@@ -239,8 +239,13 @@ export const aMessage = aVariant({
   handOver: { session: aName, epoch: aNumber, term: aNumber },
   /**
    * The guest's QEMU has exited, and the standby of `session` may request a takeover immediately. A standby of a later
-   * session ignores a message that was delayed by a partition. Older peers send no session (revision.ts).
+   * session ignores a message that was delayed by a partition.
    */
-  guestDied: { epoch: aNumber, session: optional(aName) },
+  guestDied: { epoch: aNumber, session: aName },
   guestShutDown: {},
 });
+
+/** For a primary that has not stored its generation yet. */
+export function withoutGeneration({ tag, session, epoch, version }: Extract<Message, { tag: "inSync" }>): Message {
+  return { tag, session, epoch, version };
+}

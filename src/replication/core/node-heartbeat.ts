@@ -13,11 +13,10 @@
  * the same sequence and the same sentAtMs, from the requester's clock, so that no table is needed and the clocks of two
  * hosts are never compared. A version mismatch is refused with an error that names both versions.
  *
- * From revision 8 (revision.ts), each ping is preceded by one message of type 3 for every VM whose own uplink is down on the
- * sender. Its sequence is the VM's replication port. Earlier releases get only the flag, which stands for all VMs.
+ * Each ping is preceded by one message of type 3 for every VM whose own uplink is down on the sender. Its sequence is the VM's
+ * replication port.
  *
- * The top bit of a ping's sequence is set while the sender's hardware predicts no failure. It is there because earlier releases
- * refuse a type that they do not know, and only send a sequence back.
+ * The top bit of a ping's sequence is set while the sender's hardware predicts no failure.
  */
 import { Failure } from "../../lib/failure.ts";
 

@@ -71,7 +71,6 @@ const WITH_GAP: [string, Change, string][] = [
   ["a revert of the standby's server", { standby: { positions: [position(3, false)] } }, "StandbyBehind"],
   ["a missed resync", { ...noRecord, standby: { positions: [], syncedVersion: 2 } }, "StandbyBehind"],
   ["an interrupted resync", { ...noRecord, standby: { positions: [], isConsistent: false } }, "Interrupted"],
-  ["an upgrade of only the primary", { standby: null }, "EarlierRelease"],
   ["the addition of a disk", { disk: null }, "NoCopy"],
   [
     "the loss of the standby's records",
@@ -93,6 +92,11 @@ describe("a resync", () => {
     expect(permitOverwrite(evidenceOf(change), ANY_PLACE)).toBeUndefined();
     expect(permitOverwrite(evidenceOf(change), recorded)).toBe("Recorded");
     expect(mayResync(evidenceOf({ ...change, isDisputed: true }), false)).toBe(true);
+  });
+
+  test("of a standby that has sent no evidence overwrites only what a record lists", () => {
+    const evidence = evidenceOf({ standby: null });
+    expect([ANY_PLACE, recorded].map((place) => permitOverwrite(evidence, place))).toEqual([undefined, "Recorded"]);
   });
 
   test.each([...WITH_GAP, ...WITHOUT_GAP])(

@@ -21,8 +21,6 @@ export type OverwriteProof =
   | "Recorded"
   /** Release 0.3.0 could leave a standby stale. */
   | "LegacyStandby"
-  /** The standby's engine is of a release that sends no evidence. A pair has to stay protected while it is upgraded. */
-  | "EarlierRelease"
   /** The primary has changes that no record lists: after a crash, a disk fault, a restore, an offline edit or an override. */
   | "PrimaryUnrecorded"
   /** The standby ran the VM before, and ended without a record of its last writes. */
@@ -138,7 +136,7 @@ function findRecordGap({ primary, standby }: ResyncEvidence): OverwriteProof | u
     return "PrimaryUnrecorded";
   }
   if (standby?.disk === undefined) {
-    return "EarlierRelease";
+    return undefined; // Missing evidence proves nothing.
   }
   // A replica that was only the standby has no changes of its own.
   const areOwnChangesKnown = standby.disk.isRecorded || primary.positions.every(({ isWriter }) => isWriter);

@@ -67,7 +67,7 @@ const isLegacy = (proof: ContentProof | undefined): proof is ContentProof =>
 export const isLegacyStandby = (primary: ContentProof, standby: ContentProof | undefined): boolean =>
   isLegacy(standby) && isWeaker(standby, primary);
 
-/** A standby of an earlier release reports no proof, and could not store a result. */
+/** `standby` is undefined before its first welcome. */
 export function decideVerificationNeed(primary: ContentProof, standby: ContentProof | undefined): VerificationNeed {
   if (standby === undefined || (primary === "Compared" && standby === "Compared")) {
     return "none";

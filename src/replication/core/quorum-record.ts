@@ -178,7 +178,7 @@ export const mayChangeRecord = (record: QuorumRecord | undefined, node: string):
 export const ignorePlaceholder = (record: QuorumRecord | undefined): QuorumRecord | undefined =>
   record?.version === 0 ? undefined : record;
 
-/** Not a valid node name, so that an older engine cannot settle a placeholder. */
+/** Not a valid node name, so that no engine can settle a placeholder. */
 const NO_NODE = "-";
 
 /** Returns the refusal for a node outside the pair. A replaced node learns from it that it has to read the record again. */

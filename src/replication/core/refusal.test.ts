@@ -1,6 +1,6 @@
 /** The reasons with which a standby refuses a primary. */
 import { expect, test } from "@jest/globals";
-import { buildSide, holding, record } from "../../../test/fixtures/replication/protocol-side.ts";
+import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { PROTOCOL_VERSION } from "./messages.ts";
 import { step } from "./side.ts";
 
@@ -11,7 +11,11 @@ test.each([
   ["pc", "MachineMismatch"],
 ])("during a takeover request, a primary with the machine type %s receives %s", (machine, code) => {
   const standby = { ...buildSide("b", holding, ["one"], 8), shape };
-  const requesting = step(standby, { tag: "received", link: "one", message: { tag: "guestDied", epoch: 8 } }).side;
+  const requesting = step(standby, {
+    tag: "received",
+    link: "one",
+    message: { tag: "guestDied", epoch: 8, session },
+  }).side;
   const hello = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 2 } as const;
   const { effects } = step(requesting, {
     tag: "received",

@@ -132,13 +132,13 @@ describe("the beginning of a session", () => {
 
 describe("the guestDied message", () => {
   const standby = buildSide("b", holding, ["one", "two"], 8);
-  const receive = (received?: string): string => {
-    const message = { tag: "guestDied", epoch: 7, ...(received === undefined ? {} : { session: received }) } as const;
+  const receive = (received: string): string => {
+    const message = { tag: "guestDied", epoch: 7, session: received } as const;
     return step(standby, { tag: "received", link: "two", message }).side.state.tag;
   };
 
   test("triggers a takeover request only in its own session, because a partition may have delayed it", () => {
-    expect([receive(session), receive(), receive("2.n.0")]).toEqual(["asking", "asking", "holding"]);
+    expect([receive(session), receive("2.n.0")]).toEqual(["asking", "holding"]);
   });
 
   test("names the session, and is not sent without one", () => {

@@ -36,7 +36,7 @@ function decidePersistentRefusal(draft: Draft, hello: Hello, state: StandbyState
   const conflict = isOfSession ? undefined : decideGenerationRefusal(draft.side, hello);
   return (
     conflict ??
-    (shape === null ? undefined : compareLayouts(hello.shape, shape, { record, checksLoad: hello.checksLoad })) ??
+    (shape === null ? undefined : compareLayouts(hello.shape, shape, record)) ??
     (loadProblem === undefined ? undefined : { code: "MachineMismatch", message: loadProblem })
   );
 }

@@ -28,7 +28,7 @@ import { unreachable } from "../../lib/assert.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { claimAfterBlackout, claimColdStart } from "./cold-start.ts";
 import { missesOverride, releaseVolumes } from "./generation-conflict.ts";
-import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
+import { advanceAsStandby } from "./generation.ts";
 import { type StandbyPosition, type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { enterAlone, pollOwnRecord } from "./primary.ts";
 import type { SideEvent, StandbySide, StandbyState } from "./side-state.ts";
@@ -143,11 +143,9 @@ function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState):
     becomeHolding(draft, state);
   }
   draft.disarm("grace", "retry", "look");
-  const { node, record, generation } = draft.side;
-  // For a primary of an older release, which sends no generation, the record is all that is known.
-  const primary = hello.generation ?? (record?.owner === hello.node ? advanceAsOwner(undefined, record) : undefined);
-  if (primary !== undefined) {
-    draft.set({ generation: advanceAsStandby(generation, primary, false) });
+  const { node, generation } = draft.side;
+  if (hello.generation !== undefined) {
+    draft.set({ generation: advanceAsStandby(generation, hello.generation, false) });
   }
   const disksKnown = holds !== null;
   return draft.send(link, { tag: "welcome", version: PROTOCOL_VERSION, node, term, holds, disksKnown });
@@ -398,9 +396,7 @@ function onMessageWhileHolding(draft: Draft, link: string, message: Message, sta
         ? draft.set({ hasLoaded: true }).add({ tag: "discardStaged" }, { tag: "loadState", session: state.session })
         : draft;
     case "guestDied":
-      return (message.session ?? state.session) === state.session
-        ? startTakeover(draft.add({ tag: "announceGuest" }), state)
-        : draft;
+      return message.session === state.session ? startTakeover(draft.add({ tag: "announceGuest" }), state) : draft;
     case "handOver": {
       if (message.session !== state.session || message.epoch !== state.epoch) {
         return draft;

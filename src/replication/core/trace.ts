@@ -126,7 +126,6 @@ const aLayout = anObject({
   ramBlocks: aList(anObject({ name: aLongText, bytes: aNumber }), 64),
   disks: aList(anObject({ id: aLongText, bytes: orNull(aNumber) }), 64),
   devices: aList(anObject({ model: aLongText, count: aNumber }), 64),
-  /** Traces of older releases have none. */
   cpu: optional(aCpu),
 });
 

@@ -214,7 +214,7 @@ describe("an owner whose standby is in sync", () => {
       peerNode: "a",
       credentials,
       state: () => "waiting",
-      onUp: (link) => links.send(link, { tag: "heartbeat", sequence: 1, echo: 0 }),
+      onUp: (link) => links.send(link, { tag: "heartbeat", sequence: 1, echo: 0, waitedUs: 0, timeoutMs: 600 }),
       onDown: closed.resolve,
       onMessage: (link, message) => {
         received.push(message);

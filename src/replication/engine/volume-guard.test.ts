@@ -237,20 +237,16 @@ describe("a resync", () => {
     expect(calls.includes("markConsistent")).toBe(expected);
   });
 
-  test.each([
-    [8, 1],
-    [9, 0],
-  ])("that is not stored yet lets a primary of revision %i have %i acknowledgements", (revision, count) => {
+  test("that is not stored yet delays a response", () => {
     const respond = jest.fn();
-    createGuard({ isStoredInconsistent: true }).guard.acknowledge(revision, respond);
-    expect(respond).toHaveBeenCalledTimes(count);
+    createGuard({ isStoredInconsistent: true }).guard.afterBootable(respond);
+    expect(respond).not.toHaveBeenCalled();
   });
 
   test("that is stored already delays no response", () => {
     const respond = jest.fn();
     createGuard().guard.afterBootable(respond);
-    createGuard().guard.acknowledge(9, respond);
-    expect(respond).toHaveBeenCalledTimes(2);
+    expect(respond).toHaveBeenCalledTimes(1);
   });
 
   test.each([

@@ -15,7 +15,6 @@ import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-cli
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import type { CdRequest } from "../../core/cd-change.ts";
 import { aMessage, type Message } from "../../core/messages.ts";
-import { CD_REVISION } from "../../core/revision.ts";
 import type { SideEvent } from "../../core/side-state.ts";
 import { CdDrive, type CdParts } from "./cd-drive.ts";
 import { encodeWaitingMonitor } from "../../../../test/fixtures/qemu-monitor.ts";
@@ -45,7 +44,6 @@ class Replica {
   qmp!: QmpClient;
   drive!: CdDrive;
   peer!: Replica;
-  revision = CD_REVISION;
   isLinkClosed = false;
 
   constructor(role: "primary" | "standby") {
@@ -71,7 +69,6 @@ class Replica {
         found: { qemuRoot: "/", sharedDirectory: this.directory },
       },
       links: {
-        connection: () => ({ revision: this.peer.revision }),
         stats: () => [{ name: LINK, alive: true }],
         send: (_: string, message: Message) => this.send(message),
         closeLink: () => (this.isLinkClosed = true),
@@ -249,14 +246,6 @@ test("a new CD that would use the reserve of the standby's disk is not inserted,
   await tickUntil(() => primary.drive.report?.isBlocked === true);
   expect(primary.drive.report?.message).toEqual(textWith("b cannot copy it", "20 %", "free 1 MiB"));
   expect([primary.side.state.tag, await primary.readCd(), standby.files]).toEqual(["protected", "one", ["one"]]);
-});
-
-test("a standby of an earlier release keeps its session, and the change waits for its upgrade", async () => {
-  const [primary, standby] = await startChange();
-  standby.revision = CD_REVISION - 1;
-  await tickAWhile();
-  expect([primary.side.state.tag, await primary.readCd(), standby.files]).toEqual(["protected", "one", ["one"]]);
-  expect(primary.drive.report?.message).toBe("waiting for the upgrade of the agent on b");
 });
 
 test("an impaired primary keeps its session, because it would leave the VM to the standby", async () => {

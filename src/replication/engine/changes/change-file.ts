@@ -24,7 +24,7 @@ export type StoredDiskChanges = {
   readonly stamp: VolumeStamp;
   /** Undefined if the changes are not known. */
   readonly changed: DirtyMap | undefined;
-  /** In its place for a disk that still has to be compared. Earlier releases ignore it, and so compare that disk too. */
+  /** In its place for a disk that still has to be compared. */
   readonly unverified?: DirtyMap | undefined;
   /** Only for a block device. */
   readonly lastWrites?: readonly WrittenSector[] | undefined;

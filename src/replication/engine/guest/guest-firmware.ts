@@ -9,7 +9,7 @@ export type GuestFirmware = {
   readonly files: FirmwareFiles;
   readonly swtpmPid: number | undefined;
   readonly blockers: readonly string[];
-  /** A limit of a VM that is protected nevertheless, as it was by earlier releases. */
+  /** A limit of a VM that is protected nevertheless. */
   readonly warning: string | undefined;
 };
 
@@ -17,7 +17,7 @@ const NO_VARIABLES = "the UEFI variables are not replicated to the standby's fil
 const NO_SWTPM =
   "the TPM's state was not found: it needs a running swtpm with TPM 2.0 and an unencrypted state directory; " +
   "on a plain host, set qemu.tpmDirectory";
-const NO_PROXY = "the shim cannot checkpoint this TPM: restart the VM with this release, on a QEMU build with modules";
+const NO_PROXY = "the shim cannot checkpoint this TPM: restart the VM on a QEMU build with modules";
 
 const findFlash = ({ disks }: Machine): MachineDisk | undefined =>
   disks.findLast(({ isFirmware, isReadOnly }) => isFirmware && !isReadOnly);

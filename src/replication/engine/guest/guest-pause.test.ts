@@ -116,7 +116,7 @@ test("a guest that a user paused stays paused, whatever engines do meanwhile", a
 
 test.each([
   ["stopped it and died", false],
-  ["is of an older release, or there was none", undefined],
+  ["left no mark, or there was none", undefined],
 ])("a paused guest is resumed if the previous engine %s", async (_, mayRun) => {
   monitor.status = "paused";
   mark.mayRun = mayRun;

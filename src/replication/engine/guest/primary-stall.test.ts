@@ -19,11 +19,10 @@ afterEach(() => {
   jest.useRealTimers();
 });
 
-async function stallFor(ms: number, revision = 5): Promise<PrimaryStall> {
+async function stallFor(ms: number): Promise<PrimaryStall> {
   const stall = new PrimaryStall({
     time: { ...processTime, nowMs: Date.now },
     side: () => ({ state }) as Side,
-    peerRevision: () => revision,
     send: (message) => sent.push(message),
     pingQemu: () => qemu.promise,
   });
@@ -59,9 +58,4 @@ test("the confirmation of another session does not count", async () => {
   (await stallFor(10)).receive({ tag: "standbyReady", session: "1.n.0" });
   await jest.advanceTimersByTimeAsync(10_000);
   expect(decision).toBeUndefined();
-});
-
-test("a standby of an older release gets no probe, and takes over", async () => {
-  await stallFor(0, 4);
-  expect([decision, sent]).toEqual([true, []]);
 });

@@ -66,10 +66,7 @@ const OFFER_TIMEOUT_MS = 5_000;
  * CPU.
  */
 const TAKEOVER_NOTIFY_DELAY_MS = 500;
-/**
- * Precedes the id of a point that a standby announces before the vault has confirmed it. A primary of an earlier release takes it for
- * the id of another point of that epoch, which costs a comparison at worst.
- */
+/** Precedes the id of a point that a standby announces before the vault has confirmed it. */
 const OFFERED_PREFIX = "?";
 
 export class RecoverySource implements DiskWriteWatcher {

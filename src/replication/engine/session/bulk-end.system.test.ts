@@ -8,7 +8,6 @@ import { PageSet } from "../../../platform/memory/page-runs.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import type { Frame, FrameParts } from "../../core/frames.ts";
-import { PROTOCOL_REVISION } from "../../core/revision.ts";
 import { PrimaryFirmware } from "../disks/primary-firmware.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 import { StandbyFirmware } from "../disks/standby-firmware.ts";
@@ -25,14 +24,14 @@ afterEach(async () => {
   }
 });
 
-function connect(revision: number, receive: (frame: Frame) => void): object {
+function connect(receive: (frame: Frame) => void): object {
   const decoder = new FrameDecoder((bytes) => Buffer.alloc(bytes));
   const send = (parts: FrameParts): void => decoder.push(Buffer.concat(parts)).forEach(receive);
-  return { revision, backlogBytes: 0, cork: nothing, send };
+  return { backlogBytes: 0, cork: nothing, send };
 }
 
 /** The copy of the disks ends with `endDiskCopy`. That of the memory, if there is one, never ends. */
-async function beginCopy(ram: "full" | "firmware", revision = PROTOCOL_REVISION) {
+async function beginCopy(ram: "full" | "firmware") {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bulk-end-"));
   const [path, variables, copy] = [join(directory, "disk"), join(directory, "variables"), join(directory, "copy")];
   [path, variables, copy].forEach((file) => writeFileSync(file, "old"));
@@ -44,7 +43,7 @@ async function beginCopy(ram: "full" | "firmware", revision = PROTOCOL_REVISION)
     memory: { settle: nothing },
     disks: [disk],
     firmware: standbyFirmware,
-    connection: connect(revision, (frame) => replication.copies.receive(frame)),
+    connection: connect((frame) => replication.copies.receive(frame)),
     events: { onDisksCopied: () => events.push("disks"), onFailed: (why: string) => events.push(why) },
   } as unknown as ConstructorParameters<typeof Reception>[0]);
   const diskCopy = Promise.withResolvers<undefined>();
@@ -62,7 +61,7 @@ async function beginCopy(ram: "full" | "firmware", revision = PROTOCOL_REVISION)
     },
     overwrites: { beginResync: () => [], report: nothing },
     firmware,
-    connection: connect(revision, (frame) => reception.receive(frame)),
+    connection: connect((frame) => reception.receive(frame)),
     contract: {},
     missingPages: new PageSet(1),
     stats: new CheckpointMeter(),
@@ -120,17 +119,11 @@ test("the first epoch, for which clients wait, begins only when a slow standby h
   expect([whileSlow, events]).toEqual([["disks"], ["disks", "all"]]);
 });
 
-test("a standby of 0.3.0 is neither notified nor waited for", async () => {
-  const { events, endDiskCopy } = await beginCopy("firmware", 8);
-  await endDiskCopy();
-  expect(events).toEqual(["all"]);
-});
-
 test("the standby withdraws its record of a clean stop before it is Consistent, even if nothing was copied", () => {
   const events: string[] = [];
   const reception = new Reception({
     disks: [],
-    connection: connect(PROTOCOL_REVISION, nothing),
+    connection: connect(nothing),
     progress: { beforeWrite: () => events.push("withdrawn") },
     events: { onDisksCopied: () => events.push("disks") },
   } as unknown as ConstructorParameters<typeof Reception>[0]);

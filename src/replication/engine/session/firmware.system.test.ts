@@ -16,7 +16,6 @@ import { join } from "node:path";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { PageSet } from "../../../platform/memory/page-runs.ts";
 import { FRAME_TYPES, type FrameParts, HEADER_BYTES } from "../../core/frames.ts";
-import { FIRMWARE_REVISION } from "../../core/revision.ts";
 import { PrimaryFirmware } from "../disks/primary-firmware.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 import { StandbyFirmware } from "../disks/standby-firmware.ts";
@@ -46,7 +45,7 @@ function seal(key: string): void {
 }
 
 /** Starts a HighAvailability session. `sent` gets "DISK DATA" for each write. */
-function beginSession(revision: number, onBroken = nothing): { replication: Replication; sent: string[] } {
+function beginSession(onBroken = nothing): { replication: Replication; sent: string[] } {
   const firmware = new PrimaryFirmware(files, silentLog);
   cleanUps.push(() => firmware.close());
   const sent: string[] = [];
@@ -59,7 +58,7 @@ function beginSession(revision: number, onBroken = nothing): { replication: Repl
     guest: { shim: {}, memory: { pageCount: 1 } },
     disks: { setEpoch: nothing, acknowledge: nothing, endSession: nothing },
     firmware,
-    connection: { backlogBytes: 0, revision, send, cork: nothing },
+    connection: { backlogBytes: 0, send, cork: nothing },
     contract: {},
     missingPages: new PageSet(1),
     stats: new CheckpointMeter(undefined),
@@ -73,7 +72,7 @@ function beginSession(revision: number, onBroken = nothing): { replication: Repl
 }
 
 test("a change is sent once, before the disk write that follows it in the same turn", () => {
-  const { replication, sent } = beginSession(FIRMWARE_REVISION);
+  const { replication, sent } = beginSession();
   seal("key1");
   replication.sendDiskWrite(0, 0, Buffer.from("a"));
   seal("key1");
@@ -83,7 +82,7 @@ test("a change is sent once, before the disk write that follows it in the same t
 });
 
 test("a change is also sent if no disk write follows", async () => {
-  const { sent } = beginSession(FIRMWARE_REVISION);
+  const { sent } = beginSession();
   seal("key1");
   while (sent.length < 2) {
     await new Promise((resolve) => setTimeout(resolve, 5));
@@ -91,15 +90,9 @@ test("a change is also sent if no disk write follows", async () => {
   expect(sent).toEqual(["254 boot1", "255 key1"]);
 });
 
-test("a standby of an older release gets no variables, and no VM with a TPM", () => {
-  expect(beginSession(FIRMWARE_REVISION - 1).sent).toEqual([]);
-  seal("key1");
-  expect(() => beginSession(FIRMWARE_REVISION - 1)).toThrow("TPM");
-});
-
 test("a symlink in place of the TPM's file is not read, and ends the session before the next write", async () => {
   const broken = Promise.withResolvers<undefined>();
-  const { replication, sent } = beginSession(FIRMWARE_REVISION, () => broken.resolve(undefined));
+  const { replication, sent } = beginSession(() => broken.resolve(undefined));
   symlinkSync(files.variables, `${files.tpm}.tmp`);
   renameSync(`${files.tpm}.tmp`, files.tpm);
   replication.sendDiskWrite(0, 0, Buffer.from("a"));

@@ -68,10 +68,10 @@ export type FirstCopyOptions = {
   readonly sender: FrameSender;
   /** Pages that the standby is missing. Those left at the end belong to the first epoch. */
   readonly missingPages: PageSet;
-  /** Resolves with the standby's own changes on the disks for which it knows them. Undefined if its release tracks none. */
-  readonly queryChanges?: (() => Promise<ReadonlyMap<number, DirtyMap>>) | undefined;
-  /** Called before the standby is notified that its disks are complete. Undefined if its release takes no such notification. */
-  readonly onDisksCopied?: (() => void) | undefined;
+  /** Resolves with the standby's own changes on the disks for which it knows them. */
+  readonly queryChanges: () => Promise<ReadonlyMap<number, DirtyMap>>;
+  /** Called before the standby is notified that its disks are complete. */
+  readonly onDisksCopied: () => void;
   readonly comparisons?: Comparisons | undefined;
   readonly overwrites: OverwritePermits;
   readonly contract: () => CheckpointLimits;
@@ -120,7 +120,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     let disksAreCopied = false;
     const disksDone = this.#copyDisks(basis, mustCompare).then((compared) => {
       disksAreCopied = true;
-      this.#options.onDisksCopied?.();
+      this.#options.onDisksCopied();
       void this.#sendBulkEnd();
       return compared;
     });
@@ -150,8 +150,8 @@ export class FirstCopy implements PageStream, DiskCopies {
 
   /** Resolves when the standby has applied all that was sent so far, or the session has ended. */
   async #sendBulkEnd(): Promise<void> {
-    const { sender, onDisksCopied } = this.#options;
-    if (onDisksCopied !== undefined && !this.#ended) {
+    const { sender } = this.#options;
+    if (!this.#ended) {
       await new Promise<void>((resolve) => {
         this.#bulkEndWaiters.push(resolve);
         sender.send(0, encodeBulkEnd());
@@ -315,7 +315,7 @@ export class FirstCopy implements PageStream, DiskCopies {
   /** Resolves with the IDs of the disks that were compared. */
   async #copyDisks(basis: SyncBasis["tag"], mustCompare: boolean): Promise<readonly string[]> {
     const { disks, stream, queryChanges } = this.#options;
-    const query = basis === "hashes" ? queryChanges?.() : undefined;
+    const query = basis === "hashes" ? queryChanges() : undefined;
     const peerChanges = query && (await Promise.race([query, this.#end.promise]));
     if (this.#ended) {
       return [];

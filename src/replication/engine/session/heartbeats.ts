@@ -64,7 +64,7 @@ export class Heartbeats {
   readonly #paused = new Set<string>();
   #liveness: Liveness = {};
   #limits: HeartbeatLimits = { timing: planTiming(), silenceMs: 500 };
-  /** Undefined if the peer's release does not name its timeout. */
+  /** Undefined before the peer's first heartbeat. */
   #peerTiming: Timing | undefined;
   #grantedUntilMs = -Infinity;
   #tickedAtMs = 0;
@@ -169,10 +169,10 @@ export class Heartbeats {
     this.#recordContact();
     this.#liveness = recordLinkHeartbeat(this.#liveness, link, heartbeat, this.#lastSeenAtMs);
     this.#options.prober?.receive(heartbeat);
-    const { timeoutMs } = heartbeat;
-    this.#changeInterval(() => (this.#peerTiming = timeoutMs === undefined ? undefined : planTiming(timeoutMs)));
+    const peerTiming = planTiming(heartbeat.timeoutMs);
+    this.#changeInterval(() => (this.#peerTiming = peerTiming));
     if (sinceMs !== undefined) {
-      this.#options.onEchoed(sinceMs, this.#peerTiming?.leaseMs ?? Infinity);
+      this.#options.onEchoed(sinceMs, peerTiming.leaseMs);
     }
   }
 

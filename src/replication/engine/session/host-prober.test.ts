@@ -8,7 +8,6 @@ import {
   type StoreKind,
   type TcpProgress,
 } from "../../core/host-probe.ts";
-import { downgradeMessage } from "../../core/revision.ts";
 import { HostProber } from "./host-prober.ts";
 
 const LINKS = ["one", "two"];
@@ -187,14 +186,12 @@ test("the back-off ends after an hour", () => {
   expect(offers).toEqual([140, 140, 70]);
 });
 
-test("a peer of 0.4.0 gets no offer, and without its offer the timeout applies", () => {
+test("if the peer makes no offer, the timeout applies", () => {
   const { prober, closedAtMs, connect, tick } = start("standby", dead);
-  const heartbeat = { tag: "heartbeat", sequence: 1, echo: 0, waitedUs: 0 } as const;
-  expect(downgradeMessage({ ...heartbeat, ...OFFER }, 9)).toEqual(heartbeat);
   connect({});
   tick(10);
   expect(closedAtMs).toEqual([]);
   expect(findHostDetection(formatHostDetection(prober.limit, 500))).toMatch(
-    /^after the timeout of 500 ms: .*0[.]5[.]0/,
+    /^after the timeout of 500 ms: the other replica does not use host probes$/,
   );
 });

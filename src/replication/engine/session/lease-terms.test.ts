@@ -5,7 +5,6 @@ import { Clock } from "../../../../test/sim/clock.ts";
 import type { AvailabilityMode } from "../../core/messages.ts";
 import type { SideState } from "../../core/side-state.ts";
 import { planTiming } from "../../core/timing.ts";
-import { downgradeMessage } from "../../core/revision.ts";
 import { type Gate, GuestOutput } from "../guest/guest-output.ts";
 import { MachineTimers } from "../machine-timers.ts";
 import { Heartbeats, limitsOf } from "./heartbeats.ts";
@@ -125,12 +124,6 @@ test.each([
   const { askedMs } = startPair(500, mode).cut();
   expect(askedMs).toBeGreaterThan(min);
   expect(askedMs).toBeLessThanOrEqual(max);
-});
-
-test("with a standby of release 0.4.0, which names no timeout, the primary's own sets the lease", () => {
-  const transmit = jest.fn((sent: Heartbeat) => downgradeMessage(sent, 9) as Heartbeat);
-  expect(startPair(20_000, "HighAvailability", transmit).cut().leaseMs).toBeGreaterThan(6_000);
-  expect(transmit).toHaveLastReturnedWith(expect.objectContaining({ timeoutMs: undefined }));
 });
 
 test("a heartbeat that echoes nothing grants no lease", () => {

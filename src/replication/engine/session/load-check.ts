@@ -120,7 +120,7 @@ export class LoadCheck {
     try {
       const qmp = await QmpClient.connect(found.qmpPath, { connectTimeoutMs: 10_000 });
       const machine = await readMachine(qmp).finally(() => qmp.close());
-      const refusal = compareLayouts({ ...primary, disks: [] }, readLayout(found.pid, machine), { checksLoad: true });
+      const refusal = compareLayouts({ ...primary, disks: [] }, readLayout(found.pid, machine));
       if (refusal !== undefined) {
         return { outcome: "differs", message: refusal.message };
       }

@@ -10,7 +10,7 @@
  * 3 and 7 s and a repaired link has to be found sooner.
  */
 import { FrameConnection, type ClosedReason, type FrameSource } from "../../../platform/net/frame-connection.ts";
-import { parseNetFailure, type NetFailure } from "../../../platform/net/net-failure.ts";
+import { noCommonProtocol, parseNetFailure, type NetFailure } from "../../../platform/net/net-failure.ts";
 import { connectSecurely } from "../../../platform/net/secure-connect.ts";
 import { SecureListener, type ListenLimits } from "../../../platform/net/secure-listener.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
@@ -93,6 +93,10 @@ export class PeerDialer<Frame> {
         protocols: REVISION_PROTOCOLS,
         signal: this.#stop.signal,
       });
+      if (typeof socket.alpnProtocol !== "string") {
+        socket.destroy();
+        throw noCommonProtocol({ host: link.peerHost, port });
+      }
       return await this.#serve(link, new FrameConnection({ socket, peer, decoder: this.#options.createDecoder() }));
     } catch (error) {
       if (!this.#stop.signal.aborted) {
@@ -132,6 +136,7 @@ export class PeerListener {
       expected: { service: "node", name: options.peerNode },
       limits: { ...LISTEN_LIMITS, ...options.limits },
       protocols: REVISION_PROTOCOLS,
+      requiresProtocol: true,
       onSocket: (socket, peer, host) => {
         const link = linkOf(host);
         if (link !== undefined) {

@@ -5,7 +5,6 @@ import { silentLog } from "../../../platform/telemetry/log.ts";
 import { createFlushBatch } from "../../core/disk-records.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import type { FrameParts } from "../../core/frames.ts";
-import { FLUSH_REVISION } from "../../core/revision.ts";
 import { CheckpointMeter } from "./checkpoint-stats.ts";
 import { Replication } from "./replication.ts";
 
@@ -133,7 +132,7 @@ test("a packet counts as waiting before its checkpoint, and until that is acknow
 
 describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session after %s", (start) => {
   /** Returns the flushes that the standby receives if the VM flushes the second of its two disks. */
-  function flushSecondDisk(durableCommits: boolean, hasTap: boolean, revision = FLUSH_REVISION): unknown[] {
+  function flushSecondDisk(durableCommits: boolean, hasTap: boolean): unknown[] {
     const sent: FrameParts[] = [];
     const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
     const replication = new Replication({
@@ -147,7 +146,6 @@ describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session
       },
       disks: { seesFlushes: true, sizes: [4096, 4096], setEpoch: nothing, acknowledge: nothing, endSession: nothing },
       connection: {
-        revision,
         backlogBytes: 0,
         send: (parts: FrameParts) => sent.push(parts),
         cork: nothing,
@@ -175,9 +173,5 @@ describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session
 
   test("[flushes-without-nic] are only repeated for a VM without a NIC", () => {
     expect(flushSecondDisk(true, false)).toMatchObject([{ disk: 1, isAwaited: false }]);
-  });
-
-  test("are not sent to a standby of a release without them", () => {
-    expect(flushSecondDisk(true, true, FLUSH_REVISION - 1)).toEqual([]);
   });
 });

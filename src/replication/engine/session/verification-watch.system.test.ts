@@ -93,7 +93,6 @@ const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolv
 const contextOf = (replication: Replication, change: Partial<VerificationContext> = {}): VerificationContext => ({
   state: "protected",
   replication,
-  revision: 1,
   every: undefined,
   ...change,
 });
@@ -185,12 +184,10 @@ describe("an unfinished verification", () => {
   });
 
   test.each([
-    { state: "protected", revision: 1, message: undefined },
-    { state: "syncing", revision: 1, message: "syncing" },
-    { state: "protected", revision: 0, message: "node-b" },
-    { state: "protected", revision: undefined, message: "node-b" },
-  ])("$state, revision $revision", ({ state, revision, message }) => {
-    const blocker = findVerificationBlocker({ state, revision }, "node-b");
+    { state: "protected", message: undefined },
+    { state: "syncing", message: "syncing" },
+  ])("$state", ({ state, message }) => {
+    const blocker = findVerificationBlocker({ state });
     expect(blocker).toEqual(message === undefined ? undefined : textWith(message));
   });
 });

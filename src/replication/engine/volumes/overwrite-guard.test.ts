@@ -6,7 +6,6 @@ import { silentLog } from "../../../platform/telemetry/log.ts";
 import { encodeMessageText, parseMessageText } from "../../core/message-codec.ts";
 import type { Message } from "../../core/messages.ts";
 import type { Provenance } from "../../core/provenance.ts";
-import { downgradeMessage, PROTOCOL_REVISION } from "../../core/revision.ts";
 import { DiskChangeRecord } from "../disks/change-record.ts";
 import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { withholdGranules } from "../disks/withheld-granules.ts";
@@ -16,7 +15,7 @@ const DISK_BYTES = 2 * 2 ** 40;
 const IDS = ["system", "data"];
 const rangeAt = (granule: number) => ({ disk: "data", offset: granule * GRANULE_BYTES, bytes: GRANULE_BYTES });
 
-function createReplica(revision = PROTOCOL_REVISION) {
+function createReplica() {
   const changes = new DiskChangeRecord(IDS.map(() => DISK_BYTES));
   const position = { session: "1.a.1", epoch: 9 };
   changes.restore([{ ...position, isWriter: true }], new Map(IDS.map((_, disk) => [disk, new DirtyMap(DISK_BYTES)])));
@@ -43,7 +42,6 @@ function createReplica(revision = PROTOCOL_REVISION) {
     provenance: { isStandbyLegacy: false },
     resync: { isFullRequested: false },
     links: {
-      connection: () => ({ revision }),
       send: (_link: string, message: Message) => sent.push(message),
       closeLink: (link: string) => closed.push(link),
     },
@@ -55,14 +53,13 @@ function createReplica(revision = PROTOCOL_REVISION) {
 }
 
 type Replica = ReturnType<typeof createReplica>;
-const transmit = (message: Message, revision = PROTOCOL_REVISION): Message =>
-  parseMessageText(encodeMessageText(downgradeMessage(message, revision)));
+const transmit = (message: Message): Message => parseMessageText(encodeMessageText(message));
 
 /** Returns true if a session has begun. */
-function connect(primary: Replica, standby: Replica, revision?: number): boolean {
+function connect(primary: Replica, standby: Replica): boolean {
   const welcome = { tag: "welcome", version: 4, node: "b", term: 1, holds: null, disksKnown: false } as const;
   primary.parts.side.state = { tag: "alone" };
-  if (primary.guard.receive("link", transmit(standby.guard.complete(welcome), revision))) {
+  if (primary.guard.receive("link", transmit(standby.guard.complete(welcome)))) {
     return false;
   }
   primary.parts.side.state = standby.parts.side.state = { tag: "syncing", session: "1.a.2", link: "link" };
@@ -211,7 +208,7 @@ test("a session does not wait for the bitmaps without a dispute, or for a full r
 test("a dispute that release 0.4.0 has stored lasts until every disk was compared", () => {
   const [primary, standby] = [createReplica(), createReplica()];
   primary.volumes.updateProvenance({ proof: "Disputed" });
-  expect([connect(primary, standby, 9), connect(primary, standby)]).toEqual([false, true]);
+  expect(connect(primary, standby)).toBe(true);
   expect(primary.guard.beginResync(false).map(({ proof }) => proof)).toEqual([undefined, undefined]);
   primary.guard.report([], ["data"]);
   expect(primary.guard.disputed).toEqual([]);
@@ -219,12 +216,11 @@ test("a dispute that release 0.4.0 has stored lasts until every disk was compare
   expect(primary.guard.disputed).toBeUndefined();
 });
 
-test("a standby of release 0.4.0 that reports a dispute without its places is not resynced", () => {
+test("a standby whose stored dispute has no places gets no permit for any disk", () => {
   const [primary, standby] = [createReplica(), createReplica()];
   standby.volumes.updateProvenance({ proof: "Disputed" });
-  const welcome = { tag: "welcome", version: 4, node: "b", term: 1, holds: null, disksKnown: false } as const;
-  const sent = transmit(standby.guard.complete({ ...welcome, proof: "Disputed" }), 9);
-  expect([primary.guard.receive("link", sent), primary.guard.disputed]).toEqual([true, []]);
+  expect([connect(primary, standby), primary.guard.disputed]).toEqual([true, []]);
+  expect(primary.guard.beginResync(false).map(({ proof }) => proof)).toEqual([undefined, undefined]);
 });
 
 test.each([
@@ -238,14 +234,6 @@ test.each([
     ({ positions: [], disks: IDS.map((id) => ({ id, doubt: "NoRecord" })) }) as never;
   Object.assign(primary.parts.side, { generation: { syncedVersion: 4 } });
   expect(connect(primary, standby)).toBe(isResynced);
-});
-
-test("a standby in dispute refuses a primary of release 0.4.0", () => {
-  const standby = createReplica(9);
-  const hello = { tag: "hello", term: 1 } as Message;
-  expect(standby.guard.receive("link", hello)).toBe(false);
-  standby.volumes.updateProvenance({ proof: "Disputed", disputed: [rangeAt(5)] });
-  expect([standby.guard.receive("link", hello), standby.sent]).toMatchObject([true, [{ tag: "refuse" }]]);
 });
 
 test.each<[string, (changes: DiskChangeRecord) => void, string | undefined]>([

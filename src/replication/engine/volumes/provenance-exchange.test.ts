@@ -60,7 +60,7 @@ test.each([
   const owner = advanceAsOwner(undefined, inSync);
   const session = { session: `${inSync.term}.old.1`, link: "link" };
   const sent: Message[] = [];
-  const links = { connection: () => ({ revision: 9 }), closeLink: () => undefined };
+  const links = { connection: () => ({}), closeLink: () => undefined };
   const provenance = {};
   const formerOwner = create({
     side: { state: { role: "primary", tag: "protected", ...session } },
@@ -93,7 +93,7 @@ test("a standby reports its serial at once in each session, and then every ten s
     side: { state, generation: { ...advanceAsOwner(undefined, inSync), isOwner: false } },
     volumes: { readSerial: (generation: Generation) => serialOf(stored.serial)(generation) },
     links: {
-      connection: () => ({ revision: 9 }),
+      connection: () => ({}),
       send: (_link: string, { session, serial }: Extract<Message, { tag: "recordStored" }>) =>
         sent.push(`${session} ${serial.lineage} ${serial.serial}`),
     },
