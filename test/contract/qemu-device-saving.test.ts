@@ -147,7 +147,7 @@ describe.each(builds)("$name", (build) => {
   test.each([1, 200, 1024])("the state is that of stock QEMU, with a disk of %i queues", async (queuesCount) => {
     const [stock, fast] = await startBoth({ queuesCount });
     const shim = openShim(fast.pid);
-    expect(shim.slowSavingReason).toBeUndefined();
+    expect(shim.inactiveShortcuts.filter((line) => line.includes("unused"))).toEqual([]);
     shim.close();
     expect(findDifference(await save(fast), await save(stock))).toBeUndefined();
     await Promise.all([stock, fast].map((qemu) => writeRegisters(qemu, listWrites(queuesCount))));
@@ -229,7 +229,7 @@ describe.each(builds)("$name", (build) => {
   test("with the speed-ups off, QEMU works as without the shim, and a checkpoint has the same state", async () => {
     const qemu = await start(build, { hasShim: true, queuesCount: 1, speedups: "off" });
     const shim = openShim(qemu.pid);
-    expect(shim.slowSavingReason).toContain("TWINRUN_SPEEDUPS");
+    expect(shim.inactiveShortcuts).toContainEqual(expect.stringMatching(/unused queue.*TWINRUN_SPEEDUPS/));
     shim.close();
     const path = "/machine/peripheral/serial-bus";
     expect(await qemu.qmp.execute("qom-get", { path, property: "ioeventfd" })).toBe(true);

@@ -69,7 +69,7 @@ test("each tracker either finds what KVM writes and what is swapped, or is refus
   startTrace();
   const guest = await startGuest({ load: ["disk", "memory"], isDirect: true, extra: ["-smp", "2"] });
   const accepted: string[] = [];
-  for (const method of ["dirtyLog", "userfaultfd", "softDirty"] as const) {
+  for (const method of ["dirtyLog", "userfaultfd"] as const) {
     const copy = await TrackedCopy.open(guest, method);
     try {
       await copy.memory.probeTracking();
@@ -84,7 +84,6 @@ test("each tracker either finds what KVM writes and what is swapped, or is refus
   const trace = readFileSync(`${tracing}/trace`, "utf8");
   expect(events.filter((event) => !trace.includes(`${event}:`))).toEqual([]);
   expect(accepted).toContain("dirtyLog");
-  expect(accepted).not.toContain("softDirty");
 }, 240_000);
 
 test("KVM logs huge pages by 4 KiB", async () => {

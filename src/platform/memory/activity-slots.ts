@@ -33,7 +33,7 @@ export class ActivitySlots {
     this.#resources = resources;
   }
 
-  /** Undefined if QEMU `pid` has an older shim, or uses io_uring. */
+  /** Undefined if QEMU `pid` has no sealed log, as with io_uring. */
   static open(pid: number): ActivitySlots | undefined {
     using opened = new DisposableStack();
     const memory = mapSealedMemory(pid, LINK, TOTAL_BYTES, opened);

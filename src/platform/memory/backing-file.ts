@@ -15,7 +15,6 @@ export type Backing =
   { readonly tag: "shared"; readonly file: BackingFile } | { readonly tag: "anonymous" } | { readonly tag: "unknown" };
 
 const HUGETLBFS_MAGIC = 0x958458f6;
-const TMPFS_MAGIC = 0x01021994;
 
 export function openBacking(pid: number, block: RamBlock): Backing {
   const vma = readVma(pid, block.address);
@@ -35,11 +34,6 @@ export function openBacking(pid: number, block: RamBlock): Backing {
     return { tag: "unknown" };
   }
   return { tag: "shared", file: { fd, offset: vma.offset } };
-}
-
-/** Whether the block has ordinary pages that the kernel can only evict to swap. */
-export function isSwapBacked(backing: Backing): boolean {
-  return backing.tag === "anonymous" || (backing.tag === "shared" && readFileSystem(backing.file.fd) === TMPFS_MAGIC);
 }
 
 const readFileSystem = (fd: number): number => statfsSync(`/proc/self/fd/${fd}`).type;

@@ -8,7 +8,7 @@ import { openPidfd, sendSignal, usleep } from "./libc.ts";
 import type { PageRuns } from "./page-runs.ts";
 import { mapPodFile, PodDescriptor } from "./pod-files.ts";
 import type { RamBlock } from "./ram-blocks.ts";
-import { hasLegacyShim, openMemfd } from "./shim.ts";
+import { openMemfd } from "./shim.ts";
 
 class DirtyLogFailure extends Failure<{ readonly code: "DirtyLogUnavailable" | "DirtyLogBusy" }> {}
 
@@ -139,12 +139,12 @@ export class DirtyLog {
   #map(pid: number, bytes: number): ArrayBuffer {
     const fd = openMemfd(pid, LINK);
     if (fd === undefined) {
-      throw unavailable("QEMU was started with the shim of an older release: replace this replica, or restart the VM");
+      throw unavailable("the shim could not create its dirty log: replace this replica, or restart the VM");
     }
     this.#resources.adopt(fd, closeSync);
     // Never shrunk: the shim may still use the bitmap of an engine that died.
     ftruncateSync(fd, Math.max(bytes, fstatSync(fd).size));
-    const memory = mapPodFile(fd, bytes, this.#resources, hasLegacyShim(pid));
+    const memory = mapPodFile(fd, bytes, this.#resources);
     if (memory === undefined) {
       throw unavailable("QEMU's dirty log is not sealed, or too large: replace this replica, or restart the VM");
     }

@@ -8,7 +8,7 @@ import { present } from "../../lib/assert.ts";
 import { ActivitySlots } from "./activity-slots.ts";
 import { openPidfd } from "./libc.ts";
 import { mapPodFile, PodDescriptor } from "./pod-files.ts";
-import { hasLegacyShim, openMemfd, openShim } from "./shim.ts";
+import { openMemfd, openShim } from "./shim.ts";
 import { RING_OFFSET, WORD } from "./shim-layout.ts";
 
 const MIB = 2 ** 20;
@@ -38,27 +38,19 @@ describe("shared memory", () => {
     expect(() => ftruncateSync(memfdOf(name), 0)).toThrow(expect.objectContaining({ code: "EPERM" }));
   });
 
-  test("without a seal is mapped only for an earlier release's shim, and only within its size", () => {
+  test("without a seal is not mapped", () => {
     const fd = opened.adopt(createMemfd("unsealed", 0), closeSync);
     ftruncateSync(fd, 8 * MIB);
     expect(mapPodFile(fd, MIB, opened)).toBeUndefined();
-    expect([MIB, 9 * MIB].map((bytes) => mapPodFile(fd, bytes, opened, true)?.byteLength)).toEqual([MIB, undefined]);
-    expect([guest.pid, process.pid].map(hasLegacyShim)).toEqual([false, false]);
-    guest.applyWord(WORD.readsLeaseEnd, 0);
-    expect(hasLegacyShim(guest.pid)).toBe(true);
   });
 
-  test.each([
-    ["is used for an earlier release's shim", 0, true],
-    ["is refused for a shim that seals it", 1, false],
-  ])("of an activity log without a seal %s", (_what, readsLeaseEnd, isUsed) => {
+  test.each([0, 1])("of an activity log without a seal is refused, whatever the shim claims to be: %i", (claim) => {
     const header = new Int32Array(RING_OFFSET / 4);
     readSync(memfdOf("shim"), header, 0, RING_OFFSET, 0);
-    header[WORD.readsLeaseEnd] = readsLeaseEnd;
+    header[WORD.readsLeaseEnd] = claim;
     writeSync(opened.adopt(createMemfd("twinrun-shim", 0), closeSync), header);
     ftruncateSync(opened.adopt(createMemfd("twinrun-activity", 0), closeSync), fstatSync(memfdOf("activity")).size);
-    const slots = opened.adopt(ActivitySlots.open(process.pid), (each) => each?.close());
-    expect(slots !== undefined).toBe(isUsed);
+    expect(opened.adopt(ActivitySlots.open(process.pid), (each) => each?.close())).toBeUndefined();
   });
 
   test("is not mapped beyond any size that a shim needs", () => {

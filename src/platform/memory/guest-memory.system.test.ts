@@ -11,7 +11,6 @@ import { PageRuns } from "./page-runs.ts";
 import { UNIT_PAGES } from "./populated-pages.ts";
 import { PAGE_BYTES, planRamBlocks } from "./ram-blocks.ts";
 import { openShim, type Shim } from "./shim.ts";
-import { validateSoftDirty } from "./soft-dirty-tracker.ts";
 import { punchHole } from "./sparse-file.ts";
 import { runStepsSync } from "./cooperative-yield.ts";
 
@@ -119,11 +118,7 @@ test("writes single blocks, in every block of RAM, and nothing beside them", () 
   expect(readAll().equals(expected)).toBe(true);
 });
 
-const methods = [
-  "userfaultfd",
-  "comparison",
-  ...(validateSoftDirty([]) === undefined ? (["softDirty"] as const) : []),
-] as const;
+const methods = ["userfaultfd", "comparison"] as const;
 
 describe.each(methods)("%s", (method) => {
   test("sees exactly the pages that were written, in every block", async () => {
@@ -250,8 +245,8 @@ describe("choice of the method", () => {
     memory.startTracking();
     expect(memory.method).toBe("userfaultfd"); // This shim keeps them out.
     memory.close();
-    const ofOldShim = shim.mappings.map((mapping) => ({ ...mapping, isNeverHuge: false }));
-    memory = GuestMemory.open({ ...options, shim: { userfaultfd: shim.userfaultfd, mappings: ofOldShim } });
+    const withHugePages = shim.mappings.map((mapping) => ({ ...mapping, isNeverHuge: false }));
+    memory = GuestMemory.open({ ...options, shim: { userfaultfd: shim.userfaultfd, mappings: withHugePages } });
     memory.startTracking();
     expect(memory.method).toBe("comparison");
     expect(memory.fallbackReasons[1]).toEqual(textWith("userfaultfd"));
@@ -259,7 +254,7 @@ describe("choice of the method", () => {
 
   test("auto without a shim falls back and says why", () => {
     open("auto", false).startTracking();
-    expect(memory.method).toBe(validateSoftDirty([]) === undefined ? "softDirty" : "comparison");
+    expect(memory.method).toBe("comparison");
     expect(memory.fallbackReasons[1]).toMatch(/^userfaultfd: .*shim/);
   });
 

@@ -3,15 +3,13 @@
  *
  * Such a page has one page table entry for 2 MiB. The kernel removes it when it splits the page or a balloon discards
  * part of it, and the range stays unmapped until the next access. Without the fix of August 2026 (40de8160ca7f),
- * PAGEMAP_SCAN skips unmapped ranges, so their writes are never reported. Soft-dirty bits are lost with the entry on
- * every kernel. The shim disables huge pages for guest memory; this check is for QEMUs that were started with an older
- * shim.
+ * PAGEMAP_SCAN skips unmapped ranges, so their writes are never reported. The shim disables huge pages for guest memory, so
+ * this check matters only where its madvise has failed.
  */
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { mmap, munmap } from "./libc.ts";
 import { PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
 import type { RecordedMapping } from "./ram-blocks.ts";
-import type { TrackingMethod } from "./tracker.ts";
 import { openOwnUserfaultfd, registerUserfaultRange } from "./userfaultfd.ts";
 
 export type HugePageRules = {
@@ -26,21 +24,16 @@ const PER_SIZE_SETTING = "/sys/kernel/mm/transparent_hugepage/hugepages-2048kB/s
 const PMD_BYTES = 2 ** 21;
 const MAP_FAILED = 0xffff_ffff_ffff_ffffn;
 
-/** Returns why `method` would miss writes to these mappings, with the remedy; undefined when it sees them all. */
-export function findMissedWrites(
-  method: TrackingMethod,
-  mappings: readonly RecordedMapping[],
-  rules: HugePageRules,
-): string | undefined {
+/** Returns why userfaultfd would miss writes to these mappings, with the remedy; undefined when it sees them all. */
+export function findMissedWrites(mappings: readonly RecordedMapping[], rules: HugePageRules): string | undefined {
   const isSafe =
-    method === "comparison" ||
     !rules.areAllowed ||
-    (method === "userfaultfd" && rules.reportsUnmapped) ||
+    rules.reportsUnmapped ||
     mappings.every(({ shared, isNeverHuge }) => !shared || isNeverHuge === true);
   return isSafe
     ? undefined
-    : "this kernel misses writes to huge pages of shared memory, which the VM may have: restart the VM with the shim of this " +
-        `release, or install a kernel of September 2026 or later, or write never into ${SETTING} and restart the VM`;
+    : "this kernel misses writes to huge pages of shared memory, which the VM may have: " +
+        `install a kernel of September 2026 or later, or write never into ${SETTING} and restart the VM`;
 }
 
 let cachedRules: HugePageRules | undefined;

@@ -1,15 +1,17 @@
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { closeSync, readSync } from "node:fs";
 import { failureWith, varying } from "../../../test/fixtures/messages.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Failure } from "../../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
-import { openShim, type Shim } from "./shim.ts";
+import { hasOutdatedShim } from "./outdated-shim.ts";
+import { openMemfd, openShim, type Shim } from "./shim.ts";
 import {
   LEASE_ENDS_AT_OFFSET,
   LOCK,
   OUTPUT_SINCE_OFFSET,
-  PACKETS_SENT_OFFSET,
+  SHIM_LINK,
   RECORD_HEADER_BYTES,
   SHIM_VERSION,
   WORD,
@@ -51,7 +53,13 @@ function watchDone(promise: Promise<unknown>): () => boolean {
   return () => done;
 }
 
-/** Leaves a 64-bit word of the header as an older shim does, which does not know it. */
+function readWord(word: number): number | undefined {
+  using opened = new DisposableStack();
+  const words = new Uint32Array(word + 1);
+  readSync(opened.adopt(openMemfd(guest.pid, SHIM_LINK) ?? -1, closeSync), words, 0, words.byteLength, 0);
+  return words[word];
+}
+
 function clearLongWord(offset: number): void {
   guest.applyWord(offset / 4, 0);
   guest.applyWord(offset / 4 + 1, 0);
@@ -83,17 +91,13 @@ describe("modes", () => {
     expect(shim.gate.countNewPackets()).toBe(1);
   });
 
-  test("sent packets are counted whether they pass or are held; of an older shim, only while it holds them", async () => {
+  test("sent packets are counted whether they pass or are held", async () => {
     await send(0, 3);
     shim.gate.setMode("closed");
     await send(3, 4);
     shim.gate.setMode("held");
     await send(7, 2);
     expect(shim.gate.sentPackets).toBe(5);
-    clearLongWord(PACKETS_SENT_OFFSET);
-    expect(shim.gate.sentPackets).toBe(2);
-    shim.gate.setMode("open");
-    expect(shim.gate.sentPackets).toBeUndefined();
   });
 
   test("sent packets are unknown once the shim is closed, because its memory is unmapped", async () => {
@@ -164,16 +168,15 @@ describe("modes", () => {
   test.each([
     ["none", Infinity],
     ["one that ended 30 days ago", 30 * DAY_MS],
-  ])("no packet passes under a lease that is %s, also with a shim that counts in 32 bits", async (_, agoMs) => {
+  ])("no packet passes under a lease that is %s", async (_, agoMs) => {
     shim.gate.permitUntil(monotonicMs() - agoMs);
     await send(0, 1);
     expect(await received()).toEqual([]);
-    shim.gate.discard();
-    guest.applyWord(WORD.readsLeaseEnd, 0);
-    shim.gate.permitUntil(monotonicMs() - agoMs);
-    clearLongWord(LEASE_ENDS_AT_OFFSET);
-    await send(1, 1);
-    expect(await received()).toEqual([]);
+  });
+
+  test("the end of a lease is also stored in 32 bits, without which the shim of 0.5.0 would ignore it", () => {
+    shim.gate.permitUntil(2 ** 32 + 7);
+    expect(readWord(WORD.leasedUntil)).toBe(7);
   });
 
   test("a lease stays expired if no engine returns for 30 days", async () => {
@@ -183,17 +186,6 @@ describe("modes", () => {
     guest.applyWord(LEASE_ENDS_AT_OFFSET / 4, Number(BigInt.asUintN(32, endedAtMs)));
     guest.applyWord(LEASE_ENDS_AT_OFFSET / 4 + 1, Number(BigInt.asUintN(32, endedAtMs >> 32n)));
     await send(0, 1);
-    expect(await received()).toEqual([]);
-  });
-
-  test("the lease of an engine that counts in 32 bits replaces an earlier one", async () => {
-    shim.gate.permitUntil(monotonicMs() - 1);
-    guest.applyWord(WORD.leasedUntil, (Math.floor(monotonicMs()) + 60_000) >>> 0);
-    await send(0, 1);
-    expect(await received()).toEqual([0]);
-    shim.gate.permitUntil(monotonicMs() + 60_000);
-    guest.applyWord(WORD.leasedUntil, Math.floor(monotonicMs()) >>> 0);
-    await send(1, 1);
     expect(await received()).toEqual([]);
   });
 
@@ -384,7 +376,7 @@ describe("waiting output", () => {
     }
   });
 
-  test("is measured from when the engine first sees it, if an older shim records no time", async () => {
+  test("is measured from when the engine first sees it, if QEMU has not recorded its time yet", async () => {
     shim.gate.onOutput(() => undefined);
     await send(0, 1);
     clearLongWord(OUTPUT_SINCE_OFFSET);
@@ -455,6 +447,19 @@ describe("engine restarts", () => {
     shim = openShim(guest.pid);
     shim.gate.releaseAll();
     expect(await received()).toEqual([1, 2]);
+  });
+
+  test("a shim before 0.5.0 is recognized while an engine holds it, and the next engine leaves it untouched", async () => {
+    shim.gate.setMode("held");
+    await send(0, 1);
+    expect([guest.pid, process.pid, 2 ** 22 + 1].map(hasOutdatedShim)).toEqual([false, false, false]);
+    guest.applyWord(WORD.readsLeaseEnd, 0);
+    expect(hasOutdatedShim(guest.pid)).toBe(true);
+    shim.close();
+    expect(() => openShim(guest.pid)).toThrow(failureWith("ShimOutdated", varying(/(?<=QEMU )\d+/), "roll back"));
+    guest.applyWord(WORD.readsLeaseEnd, 1);
+    shim = openShim(guest.pid);
+    expect([shim.gate.mode, shim.gate.heldPackets, await received()]).toEqual(["held", 1, []]);
   });
 
   test("a shim of another version is refused, naming both", () => {

@@ -29,19 +29,9 @@ const MAPPED_BYTES_MAX = 288 * 2 ** 20;
 /** The device number of /dev/net/tun: major 10, minor 200. */
 export const TUN_DEVICE = (10 << 8) | 200;
 
-/**
- * Maps the start of a memfd; undefined if it is too short or could shrink. The result is valid until `opened` is disposed of.
- *
- * `isLegacy` accepts a file without a seal. It is for shims that never sealed it, whose VMs stay protected until they are renewed.
- * Only the pod says which shim it has, so any pod can still kill its own engine this way. The agent then reports the cause.
- */
-export function mapPodFile(
-  fd: number,
-  bytes: number,
-  opened: DisposableStack,
-  isLegacy = false,
-): ArrayBuffer | undefined {
-  const isSafe = bytes <= MAPPED_BYTES_MAX && (isLegacy ? fstatSync(fd).size >= bytes : cannotShrink(fd, bytes));
+/** Maps the start of a memfd; undefined if it is too short or could shrink. The result is valid until `opened` is disposed of. */
+export function mapPodFile(fd: number, bytes: number, opened: DisposableStack): ArrayBuffer | undefined {
+  const isSafe = bytes <= MAPPED_BYTES_MAX && cannotShrink(fd, bytes);
   return isSafe ? opened.adopt(openMapping(fd, bytes), (mapping) => mapping.close()).bytes : undefined;
 }
 

@@ -24,7 +24,7 @@ export type RecordedMapping = {
   readonly address: bigint;
   readonly bytes: number;
   readonly shared: boolean;
-  /** The shim keeps huge pages out of this mapping. An older shim does not. */
+  /** The shim keeps huge pages out of this mapping. */
   readonly isNeverHuge?: boolean | undefined;
 };
 export type PlacedBlock = { readonly name: string; readonly bytes: number; readonly address: bigint };

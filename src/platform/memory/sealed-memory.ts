@@ -1,11 +1,11 @@
 /** Finds and maps a memfd of the shim that has a fixed size. */
 import { closeSync } from "node:fs";
 import { mapPodFile } from "./pod-files.ts";
-import { hasLegacyShim, openMemfd } from "./shim.ts";
+import { openMemfd } from "./shim.ts";
 
 export type SealedMemory = { readonly fd: number; readonly bytes: ArrayBuffer };
 
-/** Undefined if the shim lacks that memory, or should have sealed it. Nothing may access `bytes` once `opened` is disposed of. */
+/** Undefined if the shim lacks that memory, or has not sealed it. Nothing may access `bytes` once `opened` is disposed of. */
 export function mapSealedMemory(
   pid: number,
   link: string,
@@ -16,6 +16,6 @@ export function mapSealedMemory(
   if (fd === undefined) {
     return undefined;
   }
-  const bytes = mapPodFile(opened.adopt(fd, closeSync), size, opened, hasLegacyShim(pid));
+  const bytes = mapPodFile(opened.adopt(fd, closeSync), size, opened);
   return bytes && { fd, bytes };
 }

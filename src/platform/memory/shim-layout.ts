@@ -33,13 +33,11 @@ export const WORD = {
   full: 19,
   quieted: 20,
   clock: 21,
-  filtersResize: 26,
   readsLeaseEnd: 27,
   released: 32,
   tail: 33,
   packetsOut: 34,
   leasedUntil: 35,
-  queueSaving: 48,
   hasTpm: 49,
   tpmCommand: 50,
 } as const;
@@ -53,26 +51,16 @@ export const LEASE_ENDS_AT_OFFSET = 152;
 export const CACHE_RECORD_OFFSET = 964;
 export const CACHE_RECORD_BYTES = 60;
 
-/** Clock compensation across checkpoints: active ("kept") or unavailable ("loses"). An older shim leaves "unknown". */
-export const CLOCKS = ["unknown", "kept", "loses"] as const;
-export type ClockCompensation = (typeof CLOCKS)[number];
+/** Clock compensation across checkpoints: active ("kept") or unavailable ("loses"). */
+export type ClockCompensation = "kept" | "loses";
+export const CLOCK_COMPENSATED = 1;
 
 export const SPEEDUPS_OFF_REASON =
   'the annotation twinrun.dev/speedups or the variable TWINRUN_SPEEDUPS is neither "on" nor "all": remove it and restart the VM';
 
-/** Why QEMU saves unused virtio queues the slow way, for each value of the word `queueSaving`. */
-export const SLOW_SAVING_REASONS = [
-  "QEMU was started with the shim of an older release: restart the VM",
-  undefined,
-  "the shim does not recognize how this build of QEMU describes its queues: report the QEMU version",
-  "the shim's self-test produced a different device state than QEMU: report the QEMU version",
-  "QEMU may not call mprotect on its own data: check its seccomp and SELinux policies",
-  SPEEDUPS_OFF_REASON,
-] as const;
-
 export const MODES = ["open", "held", "closed", "leased"] as const;
 export type GateMode = (typeof MODES)[number];
-/** A lease under which packets also wait for the write ring. Only a shim that has that ring knows it. */
+/** A lease under which packets also wait for the write ring. */
 export const MODE_CONFIRMED = 4;
 
 /** The engine's permission for the VM to run. Until an engine sets it, the VM may run. */

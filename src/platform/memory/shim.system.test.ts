@@ -4,7 +4,6 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { findVhostDevice, openShim, type Shim } from "./shim.ts";
 import { WORD } from "./shim-layout.ts";
@@ -297,16 +296,12 @@ describe("mappings", () => {
 
   test("a program without QEMU's descriptions of virtio queues runs on, and the fallback is reported", async () => {
     await guest.call({ tag: "map", bytes: 65536, shared: true }, "mapped");
-    expect(shim.slowSavingReason).toEqual(textWith());
-    guest.applyWord(WORD.queueSaving, 0);
-    expect(shim.slowSavingReason).toEqual(textWith());
+    expect(shim.inactiveShortcuts).toContainEqual(expect.stringContaining("unused queue addresses"));
   });
 
-  test("reports that clock compensation is unavailable, or unknown with an older shim", async () => {
+  test("reports that clock compensation is unavailable", async () => {
     await guest.call({ tag: "map", bytes: 65536, shared: true }, "mapped");
     expect(shim.clock).toBe("loses");
-    guest.applyWord(WORD.clock, 0);
-    expect(shim.clock).toBe("unknown");
   });
 });
 

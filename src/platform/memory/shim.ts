@@ -11,6 +11,7 @@ import { Failure } from "../../lib/failure.ts";
 import { reopenDescriptor } from "../linux/pinned-files.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { flock, openPidfd } from "./libc.ts";
+import { isOutdatedHeader } from "./outdated-shim.ts";
 import { OutputGate } from "./output-gate.ts";
 import { mapPodFile, PodDescriptor, PodRefusal } from "./pod-files.ts";
 import type { RecordedMapping } from "./ram-blocks.ts";
@@ -24,6 +25,7 @@ export const LOCK_EX_NB = 6;
 export class ShimFailure extends Failure<
   | { readonly code: "ShimMissing"; readonly pid: number }
   | { readonly code: "ShimVersionMismatch"; readonly pid: number; readonly found: number; readonly wanted: number }
+  | { readonly code: "ShimOutdated"; readonly pid: number }
   | { readonly code: "ShimInUse"; readonly pid: number }
   | { readonly code: "ShimMappingsLost"; readonly pid: number }
 > {}
@@ -50,12 +52,8 @@ export interface Shim {
   setStateTakenAt(atMs: number): void;
   /** The state of clock compensation, determined when the VM first runs. */
   readonly clock: layout.ClockCompensation;
-  /** Why QEMU saves unused virtio queues field by field; undefined if it does not. Valid once the monitor responds. */
-  readonly slowSavingReason: string | undefined;
   /** The inactive shortcuts, with their causes. Some are tested only when they are first needed. */
   readonly inactiveShortcuts: readonly string[];
-  /** False for an older shim, which lets libvirt resize the disks. */
-  readonly filtersResize: boolean;
   /** The value last set by any engine; undefined if never set. */
   readonly mayRun: boolean | undefined;
   /** The setting outlives the engine. While the guest may not run, libvirt's `cont` is refused; the engine's is not. */
@@ -66,7 +64,7 @@ export interface Shim {
   readonly hasTpm: boolean;
   /** Identifies the command that the TPM is running, if any. */
   readonly tpmCommand: number | undefined;
-  /** The disks' write cache settings at the last checkpoint (../qemu/cache-record.ts). An older shim leaves zeros. */
+  /** The disks' write cache settings at the last checkpoint (../qemu/cache-record.ts). Zeros if QEMU hides them. */
   readonly cacheRecord: Uint8Array;
   /** The number of suppressed events. */
   readonly quietedEvents: number;
@@ -91,7 +89,7 @@ export function openShim(pid: number): Shim {
     }
     const header = readHeader(pid, fd);
     const ringBytes = readRingBytes(header);
-    const memory = mapPodFile(fd, layout.RING_OFFSET + ringBytes, opened, isLegacy(header));
+    const memory = mapPodFile(fd, layout.RING_OFFSET + ringBytes, opened);
     if (memory === undefined) {
       throw new PodRefusal("has an output ring that is not sealed, or shorter than it says");
     }
@@ -114,7 +112,7 @@ export function readRecordedMappings(pid: number): readonly RecordedMapping[] {
   return readMappings(pid, readHeader(pid, opened.adopt(openSharedMemory(pid), closeSync)));
 }
 
-/** Returns why a shortcut is inactive in QEMU `pid`. Undefined if the shim does not say, or if QEMU has exited. */
+/** Returns why a shortcut is inactive in QEMU `pid`. Undefined if it is active, or if QEMU has exited. */
 export function readShortcutCause(pid: number, shortcut: Shortcut): string | undefined {
   using opened = new DisposableStack();
   try {
@@ -123,15 +121,6 @@ export function readShortcutCause(pid: number, shortcut: Shortcut): string | und
     return undefined;
   }
 }
-
-/** True for a shim of release 0.4.0 or earlier, which does not seal all of its memory. */
-export function hasLegacyShim(pid: number): boolean {
-  using opened = new DisposableStack();
-  const fd = openMemfd(pid, layout.SHIM_LINK);
-  return fd !== undefined && isLegacy(readHeader(pid, opened.adopt(fd, closeSync)));
-}
-
-const isLegacy = (header: Int32Array): boolean => header[WORD.readsLeaseEnd] === 0;
 
 /**
  * Returns the vhost device that QEMU `pid` has open, if any. Through it the kernel serves the guest, writing guest
@@ -194,19 +183,11 @@ class OpenShim implements Shim {
   }
 
   get clock(): layout.ClockCompensation {
-    return layout.CLOCKS[Atomics.load(this.#words, WORD.clock)] ?? "unknown";
-  }
-
-  get slowSavingReason(): string | undefined {
-    return layout.SLOW_SAVING_REASONS[Atomics.load(this.#words, WORD.queueSaving)];
+    return Atomics.load(this.#words, WORD.clock) === layout.CLOCK_COMPENSATED ? "kept" : "loses";
   }
 
   get inactiveShortcuts(): readonly string[] {
     return listInactiveShortcuts(this.#words);
-  }
-
-  get filtersResize(): boolean {
-    return Atomics.load(this.#words, WORD.filtersResize) === 1;
   }
 
   get mayRun(): boolean | undefined {
@@ -303,6 +284,12 @@ function readHeader(pid: number, fd: number): Int32Array {
     throw new ShimFailure(
       { code: "ShimVersionMismatch", pid, found, wanted },
       `QEMU ${pid} has version ${found} of the twinrun shim loaded and this engine requires ${wanted}: restart the VM with the shim of this release`,
+    );
+  }
+  if (isOutdatedHeader(words)) {
+    throw new ShimFailure(
+      { code: "ShimOutdated", pid },
+      `QEMU ${pid} was started with the shim of a release before 0.5.0: roll back to 0.5.0, and renew or restart the VM there`,
     );
   }
   return words;

@@ -1,15 +1,14 @@
 import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
-import { RING_OFFSET, WORD } from "./shim-layout.ts";
+import { RING_OFFSET } from "./shim-layout.ts";
 import { explainShortcut, listInactiveShortcuts } from "./shortcuts.ts";
 
 const source = readFileSync(new URL("shim/shortcuts.h", import.meta.url), "utf8").replaceAll(/\/\*.*?\*\//gs, "");
 const readEnum = (name: string): string[] =>
   new RegExp(`enum ${name} \\{(.*?)\\}`, "s").exec(source)?.[1]?.match(/\w+/g) ?? [];
 
-function buildHeader(reports: Record<string, readonly [cause: string, subject: string]>, queueSaving = 1): Int32Array {
+function buildHeader(reports: Record<string, readonly [cause: string, subject: string]>): Int32Array {
   const header = new Int32Array(RING_OFFSET / 4);
-  header[WORD.queueSaving] = queueSaving;
   for (const [shortcut, [cause, subject]] of Object.entries(reports)) {
     const report = Buffer.from(header.buffer, 204 + 48 * readEnum("shortcut").indexOf(shortcut), 48);
     report.writeInt8(readEnum("cause").indexOf(`CAUSE_${cause}`));
@@ -46,12 +45,7 @@ test("control characters from the pod are dropped", () => {
   ]);
 });
 
-test("the list repeats neither the cause of slow checkpoints nor the summary for older engines", () => {
-  const header = buildHeader({ CHECKPOINTS: ["TOO_LARGE", ""], PCI_QUEUES: ["NOT_RECOGNIZED", "x"] }, 2);
+test("the list does not repeat the cause of slow checkpoints", () => {
+  const header = buildHeader({ CHECKPOINTS: ["TOO_LARGE", ""], PCI_QUEUES: ["NOT_RECOGNIZED", "x"] });
   expect(listInactiveShortcuts(header)).toEqual([expect.stringMatching(/^unused PCI queues: /)]);
-});
-
-test("an older shim reports only on its queues", () => {
-  expect(listInactiveShortcuts(buildHeader({}))).toEqual([]);
-  expect(listInactiveShortcuts(buildHeader({}, 2))).toEqual([expect.stringMatching(/^unused queues: .*not recognize/)]);
 });

@@ -1,5 +1,5 @@
 /** Reads which of the shim's shortcuts are inactive, and why. Both lists mirror the enums of shim/shortcuts.h. */
-import { SLOW_SAVING_REASONS, SPEEDUPS_OFF_REASON, WORD } from "./shim-layout.ts";
+import { SPEEDUPS_OFF_REASON } from "./shim-layout.ts";
 
 const SHORTCUTS = [
   "fast checkpoints",
@@ -43,7 +43,7 @@ const CAUSES: readonly ((subject: string) => string | undefined)[] = [
   () => "the shim cannot read a vCPU's current registers: QEMU's log has the cause and the fix",
 ];
 
-/** `header` is the start of the shim's shared memory. Undefined if the shortcut is active, or if an older shim does not say. */
+/** `header` is the start of the shim's shared memory. Undefined if the shortcut is active. */
 export function explainShortcut(header: Int32Array, shortcut: Shortcut): string | undefined {
   const at = header.byteOffset + REPORTS_OFFSET + SHORTCUTS.indexOf(shortcut) * REPORT_BYTES;
   const report = Buffer.from(header.buffer, at, REPORT_BYTES);
@@ -56,10 +56,5 @@ export function explainShortcut(header: Int32Array, shortcut: Shortcut): string 
 /** Returns one line for each cause. The shim's checkpoints are left out, because the engine has further causes for them. */
 export function listInactiveShortcuts(header: Int32Array): readonly string[] {
   const byReason = Map.groupBy(SHORTCUTS.slice(1), (shortcut) => explainShortcut(header, shortcut));
-  const lines = [...byReason].flatMap(([reason, names]) =>
-    reason === undefined ? [] : `${names.join(", ")}: ${reason}`,
-  );
-  // A shim of 0.4.0 or earlier reports only on its virtio queues.
-  const olderReason = SLOW_SAVING_REASONS[header[WORD.queueSaving] as number];
-  return lines.length > 0 || olderReason === undefined ? lines : [`unused queues: ${olderReason}`];
+  return [...byReason].flatMap(([reason, names]) => (reason === undefined ? [] : `${names.join(", ")}: ${reason}`));
 }

@@ -1,12 +1,10 @@
 /** The dirty page trackers in order of preference, and the conditions under which each is correct. */
 import { Failure } from "../../lib/failure.ts";
-import type { Backing } from "./backing-file.ts";
 import { ComparisonTracker } from "./comparison-tracker.ts";
 import { DirtyLog } from "./dirty-log.ts";
 import { DirtyLogTracker } from "./dirty-log-tracker.ts";
 import { findMissedWrites, type HugePageRules, readHugePageRules } from "./huge-pages.ts";
 import type { RecordedMapping, RamBlock } from "./ram-blocks.ts";
-import { SoftDirtyTracker, validateSoftDirty } from "./soft-dirty-tracker.ts";
 import type { Tracker, TrackingMethod } from "./tracker.ts";
 import { UserfaultTracker } from "./userfault-tracker.ts";
 
@@ -25,15 +23,10 @@ export type TrackerOptions = {
   readonly hugePages?: HugePageRules;
 };
 
-export const TRACKING_METHODS: readonly TrackingMethod[] = ["dirtyLog", "userfaultfd", "softDirty", "comparison"];
+export const TRACKING_METHODS: readonly TrackingMethod[] = ["dirtyLog", "userfaultfd", "comparison"];
 
 /** Throws the reason if `method` is unavailable or could miss a write. */
-export function createTracker(
-  method: TrackingMethod,
-  options: TrackerOptions,
-  blocks: readonly RamBlock[],
-  backings: readonly Backing[],
-): Tracker {
+export function createTracker(method: TrackingMethod, options: TrackerOptions, blocks: readonly RamBlock[]): Tracker {
   const { pid, shim, isEmulated = false } = options;
   const refuse = (reason: string | undefined): void => {
     if (reason !== undefined) {
@@ -46,11 +39,8 @@ export function createTracker(
       refuse(shim === undefined ? "QEMU runs without the shim" : undefined);
       return new DirtyLogTracker(new DirtyLog(pid, blocks));
     case "userfaultfd":
-      refuse(userfaultfd < 0 ? NO_USERFAULTFD : validateHugePages(method, options, blocks));
+      refuse(userfaultfd < 0 ? NO_USERFAULTFD : validateHugePages(options, blocks));
       return new UserfaultTracker(pid, blocks, userfaultfd, isEmulated);
-    case "softDirty":
-      refuse(validateSoftDirty(backings) ?? validateHugePages(method, options, blocks));
-      return new SoftDirtyTracker(pid, blocks);
     case "comparison":
       return new ComparisonTracker(pid, blocks);
   }
@@ -59,11 +49,10 @@ export function createTracker(
 const NO_USERFAULTFD = "the shim got no userfaultfd: it needs Linux 6.7 or later and a seccomp profile that allows it";
 
 function validateHugePages(
-  method: TrackingMethod,
   { shim, hugePages = readHugePageRules() }: TrackerOptions,
   blocks: readonly RamBlock[],
 ): string | undefined {
   const mappings =
     shim?.mappings ?? blocks.map(({ address, bytes }) => ({ address: BigInt(address), bytes, shared: true }));
-  return findMissedWrites(method, mappings, hugePages);
+  return findMissedWrites(mappings, hugePages);
 }

@@ -7,7 +7,7 @@
 import type { PageRuns } from "./page-runs.ts";
 import type { Steps } from "./cooperative-yield.ts";
 
-export type TrackingMethod = "dirtyLog" | "userfaultfd" | "softDirty" | "comparison";
+export type TrackingMethod = "dirtyLog" | "userfaultfd" | "comparison";
 export type GuestActivity = "stopped" | "running";
 
 export interface Tracker {

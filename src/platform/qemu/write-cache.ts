@@ -4,8 +4,8 @@
  * A guest OS that has turned a disk's cache off sends no flushes. QEMU holds that setting in the disk's backend, and a load loses
  * it: virtio-blk and SCSI start with the cache on, and SATA reads it from the wrong byte. Nothing would be durable from then on.
  *
- * There are two kinds of evidence. The source reports the setting of its backends (cache-record.ts), unless it is of an earlier
- * release. And the state of virtio-blk and SATA has what the disk last told the guest OS. The cache is on only if one of them says
+ * There are two kinds of evidence. The source reports the setting of its backends (cache-record.ts), though a stored state may
+ * lack that. And the state of virtio-blk and SATA has what the disk last told the guest OS. The cache is on only if one of them says
  * so and neither says off, because a cache that is off loses nothing. This also repairs a VM that lost the setting in an
  * earlier move.
  */
@@ -54,7 +54,7 @@ export async function readWriteThroughDisks(qmp: QmpCommander): Promise<readonly
   return listWriteThrough(await qmp.execute("query-block", {}));
 }
 
-/** Adds the record to a state that an older shim has left without one. The VM must have been paused since the save. */
+/** Adds the record to a state that has none, because this QEMU does not export the settings to the shim. The VM must have been paused since the save. */
 export async function completeCacheRecord(qmp: QmpCommander, state: Buffer): Promise<void> {
   const space = findCacheRecordSpace(state);
   space?.set(encodeCacheRecord(await readWriteThroughDisks(qmp)));

@@ -40,7 +40,7 @@ export function fuzzShimHeader(pod: FuzzedPod): string | undefined {
 function expectInRange({ gate, mappings, clock, cacheRecord }: Shim): void {
   expect(Array.from({ length: 14 }, (_, index) => 4096 << index)).toContain(gate.ringBytes);
   expect(layout.MODES).toContain(gate.mode);
-  expect(layout.CLOCKS).toContain(clock);
+  expect(["kept", "loses"]).toContain(clock);
   expect(cacheRecord).toHaveLength(layout.CACHE_RECORD_BYTES);
   expect(mappings.length).toBeLessThanOrEqual(layout.MAPPINGS_MAX);
   expect(mappings.filter(({ bytes }) => bytes <= 0)).toEqual([]);

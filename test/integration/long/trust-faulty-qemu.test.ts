@@ -22,7 +22,6 @@ import { countBoots, expectUnnoticed, type Scenario, waitTimeoutMs } from "../gu
 const MIB = 2 ** 20;
 const CAP_BYTES = 640 * MIB;
 const WRITES_HEAD = 0;
-const DIRTY_LOG_REQUESTS = 9;
 /** The guest OS does not use it, so a write of zeros that only the standby gets makes no difference. */
 const SPARE_DISK = "disk1";
 
@@ -159,17 +158,13 @@ const attacks: Readonly<Record<string, (attack: Attack) => Promise<unknown>>> = 
     // The log only shortens a resync, so the VM stays protected without it.
     expect(attack.qemu.resize("activity", 0)).toBe(true);
   },
-  "the dirty log has no seal, and shrinks once QEMU claims an earlier release's shim": async (attack) => {
-    const { qemu, restartEngine, waitUntil, expectCause } = attack;
+  "the dirty log has no seal, and QEMU then claims an earlier release's shim": async (attack) => {
+    const { restartEngine, expectCause } = attack;
     await unseal(attack, "dirty-log");
     await restartEngine();
     await expectCause("dirty log is not sealed");
-    qemu.setWord("shim", WORD.readsLeaseEnd, 0);
-    const requests = qemu.readWord("dirty-log", DIRTY_LOG_REQUESTS);
-    await restartEngine();
-    await waitUntil("the engine waits for the log", () => qemu.readWord("dirty-log", DIRTY_LOG_REQUESTS) !== requests);
-    qemu.resize("dirty-log", 0);
-    await expectCause("SIGBUS; a QEMU with the shim of an earlier release");
+    await expectRefusal(attack, WORD.readsLeaseEnd, 0, "the shim of a release before 0.5.0");
+    await expectCause("dirty log is not sealed");
   },
 };
 

@@ -11,19 +11,6 @@ static void inherit_cause(void) {
   }
 }
 
-static uint32_t summarize_queues(void) {
-  for (enum shortcut shortcut = RING_ADDRESSES; shortcut <= PCI_QUEUES; shortcut++) {
-    enum cause cause = read_cause(shortcut);
-    if (cause != CAUSE_NONE) {
-      return cause == CAUSE_TURNED_OFF  ? QUEUES_TURNED_OFF
-             : cause == CAUSE_DIFFERENT ? QUEUES_DIFFERENT
-             : cause == CAUSE_READ_ONLY ? QUEUES_READ_ONLY
-                                        : QUEUES_NOT_FOUND;
-    }
-  }
-  return QUEUES_FAST;
-}
-
 static void on_machine_ready(void *notifier, void *unused) {
   (void)notifier, (void)unused;
   int fields_word = 0;
@@ -41,7 +28,6 @@ static void on_machine_ready(void *notifier, void *unused) {
   if (is_standby) {
     select_patches(0); /* The self-tests prove only saves, and a load that fails would cost the VM. */
   }
-  shared->queue_saving = summarize_queues();
 }
 
 void init_device_shortcuts(void) {
@@ -56,5 +42,4 @@ void init_device_shortcuts(void) {
     return;
   }
   inherit_cause();
-  shared->queue_saving = summarize_queues();
 }

@@ -144,7 +144,7 @@ int munmap(void *address, size_t bytes) {
 
 /*
  * QEMU discards a reported page with madvise and by punching a hole in the backing file. That removes the page table entry, the
- * only record of a write since the last checkpoint. Soft-dirty bits are always lost; userfaultfd state is lost if the kernel
+ * only record of a write since the last checkpoint. The state of userfaultfd is lost if the kernel
  * frees the empty page table, which PAGEMAP_SCAN then skips. A guest with init_on_free relies on freed pages being zero, but the
  * standby would retain their old content. So discards are ignored, as any host may do. Without free page reporting, ballooned
  * pages are still discarded, because no guest relies on their content.

@@ -11,7 +11,7 @@
  * takes it only to open the gate, so that no packet overtakes the buffered ones. QEMU never blocks on the engine: after a bounded
  * spin it gets EAGAIN, queues the packet and retries, as with a full tap.
  *
- * Lease: in this mode packets pass until `leased_until` and are buffered afterwards, so the gate closes if the engine dies or
+ * Lease: in this mode packets pass until `lease_ends_at` and are buffered afterwards, so the gate closes if the engine dies or
  * hangs. While any packet is buffered, later ones are buffered too, to preserve their order. MODE_CONFIRMED is a lease that also
  * buffers packets while the write ring has records that have completed, and that the standby has not acknowledged. It is a mode of
  * its own so that an engine without the ring never waits for one.
@@ -79,20 +79,13 @@ static bool buffer_packet(int fd, const struct iovec *iov, int count, uint32_t b
   return true;
 }
 
-/* 32 bits would make an expired lease valid again after 24 days. They count only if the engine has not written the full time. */
-static bool has_lease(int64_t now_ms) {
-  uint32_t until = __atomic_load_n(&shared->leased_until, __ATOMIC_SEQ_CST);
-  int64_t ends_at = __atomic_load_n(&shared->lease_ends_at, __ATOMIC_SEQ_CST);
-  return (uint32_t)ends_at == until ? ends_at > now_ms : (int32_t)(until - (uint32_t)now_ms) > 0;
-}
-
 static bool is_gate_open(uint32_t mode) {
   struct timespec now;
   bool is_leased = mode == MODE_LEASED || (mode == MODE_CONFIRMED && are_writes_confirmed());
   if (!is_leased || shared->head != __atomic_load_n(&shared->tail, __ATOMIC_SEQ_CST) || clock_gettime(CLOCK_MONOTONIC, &now) != 0) {
     return mode == MODE_OPEN;
   }
-  return has_lease((int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000);
+  return __atomic_load_n(&shared->lease_ends_at, __ATOMIC_SEQ_CST) > (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 /* Takes the timestamp here, so that the measured latency includes the engine's scheduling delay. */

@@ -141,7 +141,7 @@ export class ActivityLog {
     const slots = (this.#slots ??= ActivitySlots.open(qemu.pid));
     await this.#closeFiles();
     if (slots === undefined) {
-      log.info({}, "QEMU has an older shim or uses io_uring, so its disks are compared after a power loss");
+      log.info({}, "QEMU has no activity log, as with io_uring, so its disks are compared after a power loss");
       return;
     }
     if (!(await record.discardActivity())) {

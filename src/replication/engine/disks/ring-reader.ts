@@ -44,7 +44,7 @@ export class RingReader implements RingLink {
   /** Called when the standby has more of the records. */
   onConfirmed: () => void = () => undefined;
 
-  /** Undefined if the shim is of an earlier release, or could miss a flush. `images` are descriptors of the disks. */
+  /** Undefined if the shim has no ring, or could miss a flush. `images` are descriptors of the disks. */
   static open(pid: number, images: readonly number[], sink: RingSink): RingReader | undefined {
     const commandLine = readProcText(`/proc/${pid}/cmdline`);
     const isSupported =

@@ -4,8 +4,7 @@
  *
  * The guest stays paused even if something else resumes it, which does happen: once a user has unpaused a guest,
  * KubeVirt resumes it whenever it finds it paused. The shim refuses libvirt's `cont` on QEMU's behalf. A `cont` from
- * elsewhere, or to a QEMU with an older shim, is followed by a stop as soon as QEMU reports it; output in between is
- * buffered.
+ * elsewhere is followed by a stop as soon as QEMU reports it; output in between is buffered.
  *
  * A guest that was paused externally stays paused when the engine's pause ends. A mark in the shim's memory, which
  * outlives the engine, records whether a pause is the engine's; a QEMU without the mark is resumed. No mark is set

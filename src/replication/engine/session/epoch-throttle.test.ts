@@ -36,7 +36,7 @@ test("after an epoch with output the budget is smaller", () => {
 test.each([
   ["a limit of 30 %", { maxSlowdownPercent: 30 }, 0.3],
   ["a limit of 0", { maxSlowdownPercent: 0 }, 0],
-  ["an older shim", { hasBudget: false }, 0.95],
+  ["a shim that counts no pages", { hasBudget: false }, 0.95],
   ["another tracker", { tracker: "userfaultfd" }, 0.95],
 ])("with %s the guest is not held, but slowed by its limit", (_, options, slowdown) => {
   const { throttle, slowdowns, budgets } = overload(options);
