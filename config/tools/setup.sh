@@ -38,6 +38,15 @@ logs=$cache/logs
 node=node_modules/.bin/node
 modules_stamp=node_modules/.twinrun-lock-hash
 
+# Without a GCC, the one that will be installed counts. That of Debian 12 does not know C23.
+has_c23_gcc() {
+  if command -v gcc >/dev/null; then
+    gcc -std=gnu23 -E -x c /dev/null >/dev/null 2>&1
+  else
+    ! grep -qs '^12[.]' /etc/debian_version
+  fi
+}
+
 # Prints the members of a group, or the dependencies of a step. The for-* groups are Makefile targets.
 list_members() {
   case $1 in
@@ -75,7 +84,10 @@ list_members() {
       has_modules || echo npm nodejs
       [ "$(uname)" != Linux ] || echo libatomic1
       ;;
-    shim) echo gcc libc6-dev ;;
+    shim)
+      echo gcc libc6-dev
+      has_c23_gcc || echo clang-19
+      ;;
     pages) echo modules ;;
     stryker) echo modules npm ;;
     busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
@@ -108,6 +120,7 @@ requirements=(
   "ipset ipset"
   "openssl openssl"
   "shellcheck shellcheck"
+  "clang-19 clang-19"
   "clang-format-19 clang-format-19"
   "qemu-system-x86_64 qemu-system-x86"
   "qemu-img qemu-utils"

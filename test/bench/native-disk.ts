@@ -149,7 +149,7 @@ const clientOf = (lab: Lab): string => join(lab.diskDirectory("c"), "native-clie
 async function prepare(bench: Bench, vm: DiskVm): Promise<void> {
   const { lab } = vm;
   const source = join(import.meta.dirname, "native-client.c");
-  execFileSync("gcc", ["-O2", "-Wall", "-Wextra", "-Werror", "-o", clientOf(lab), source]);
+  execFileSync("gcc", ["-std=gnu23", "-O2", "-Wall", "-Wextra", "-Werror", "-o", clientOf(lab), source]);
   lab.createTap("a", "served");
   await commandNative(lab, "serve served");
   do {

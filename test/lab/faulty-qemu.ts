@@ -15,7 +15,14 @@ const HANDSHAKE_REPLY_BYTES = 28;
 export function buildFaultyShim(lab: Lab, cgroupProcs: string): string {
   const library = join(lab.diskDirectory("q"), "faulty-shim.so");
   const shim = fs.globSync(join(import.meta.dirname, "../../src/platform/memory/shim/*.c"));
-  const flags = ["-shared", "-fPIC", "-O1", "-Wl,--wrap=eventfd_write", `-DQEMU_CGROUP_PROCS="${cgroupProcs}"`];
+  const flags = [
+    "-std=gnu23",
+    "-shared",
+    "-fPIC",
+    "-O1",
+    "-Wl,--wrap=eventfd_write",
+    `-DQEMU_CGROUP_PROCS="${cgroupProcs}"`,
+  ];
   execFileSync("gcc", [...flags, "-o", library, join(import.meta.dirname, "../fuzz/shim/faulty-qemu.c"), ...shim]);
   return library;
 }

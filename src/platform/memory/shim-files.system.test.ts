@@ -11,7 +11,7 @@ function readUses(): Uses {
   using cleanUps = new DisposableStack();
   const cwd = mkdtempSync(join(tmpdir(), "twinrun-shim-files-"));
   cleanUps.defer(() => rmSync(cwd, { recursive: true }));
-  execFileSync("gcc", ["-c", ...globSync(new URL("shim/*.c", import.meta.url).pathname)], { cwd });
+  execFileSync("gcc", ["-std=gnu23", "-c", ...globSync(new URL("shim/*.c", import.meta.url).pathname)], { cwd });
   const listSymbols = (file: string, kind: string): string[] =>
     execFileSync("nm", ["--extern-only", "--just-symbols", kind, file], { cwd, encoding: "utf8" }).match(/\S+/g) ?? [];
   const files = readdirSync(cwd);

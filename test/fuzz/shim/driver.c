@@ -10,12 +10,12 @@ static unsigned short random_state[3];
 
 void start_shim(char **arguments) {
   int count = 0;
-  while (arguments[count] != NULL) {
+  while (arguments[count] != nullptr) {
     count++;
   }
   setenv("TWINRUN_SHIM", "1", 1);
   start(count, arguments);
-  CHECK(shared != NULL);
+  CHECK(shared != nullptr);
 }
 
 void fail_check(const char *file, int line, const char *condition) {
@@ -39,7 +39,7 @@ uint64_t draw_unusual(uint64_t usual, uint32_t odds) {
 
 static struct iovec allocate(size_t bytes) {
   void *data = malloc(bytes);
-  CHECK(data != NULL);
+  CHECK(data != nullptr);
   return (struct iovec){ data, bytes };
 }
 

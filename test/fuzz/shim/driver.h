@@ -14,13 +14,13 @@
 /* Runs one seed in a new process, so it need not free anything. Returns whether an input got past the parser's checks. */
 bool fuzz(void);
 
-/* Runs the shim's constructor. `arguments` ends with NULL. */
+/* Runs the shim's constructor. `arguments` ends with nullptr. */
 void start_shim(char **arguments);
 
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 #define PICK(array) (array)[draw(COUNT(array))]
 #define CHECK(condition) ((condition) ? (void)0 : fail_check(__FILE__, __LINE__, #condition))
-_Noreturn void fail_check(const char *file, int line, const char *condition);
+[[noreturn]] void fail_check(const char *file, int line, const char *condition);
 
 /* Returns a number below `limit`. */
 uint32_t draw(size_t limit);

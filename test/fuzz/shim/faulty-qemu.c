@@ -22,9 +22,9 @@
 
 static char fault_path[PATH_MAX];
 
-__attribute__((constructor(101))) static void leave_agent(void) {
+[[gnu::constructor(101)]] static void leave_agent(void) {
   const char *directory = getenv("TWINRUN_RUN_DIRECTORY"), *guest = getenv("TWINRUN_GUEST");
-  if (directory == NULL || guest == NULL) {
+  if (directory == nullptr || guest == nullptr) {
     return;
   }
   snprintf(fault_path, sizeof fault_path, "%s/%s.fault", directory, guest);

@@ -47,7 +47,7 @@ struct activity {
   uint32_t pad[1021];
   struct slot slots[SLOTS];
 };
-_Static_assert(offsetof(struct activity, slots[1].marked) == 4096 + 86016 + 4096, "layout is shared with activity-slots.ts");
+static_assert(offsetof(struct activity, slots[1].marked) == 4096 + 86016 + 4096, "layout is shared with activity-slots.ts");
 
 static struct activity *activity;
 static struct log {
@@ -67,7 +67,7 @@ static bool try_lock_log(struct log *log) {
 
 static void lock_log(struct log *log) {
   while (!try_lock_log(log)) {
-    syscall(SYS_futex, &log->lock, FUTEX_WAIT_PRIVATE, 1, NULL);
+    syscall(SYS_futex, &log->lock, FUTEX_WAIT_PRIVATE, 1, nullptr);
   }
 }
 
@@ -77,8 +77,8 @@ static void unlock_log(struct log *log) {
 }
 
 void init_activity_log(char **arguments) {
-  for (; *arguments != NULL; arguments++) {
-    if (strstr(*arguments, "io_uring") != NULL) {
+  for (; *arguments != nullptr; arguments++) {
+    if (strstr(*arguments, "io_uring") != nullptr) {
       return;
     }
   }
@@ -244,17 +244,17 @@ static bool log_vector(int fd, off_t offset, const struct iovec *iov, int count)
 ssize_t pwrite(int fd, const void *from, size_t bytes, off_t offset) {
   return log_activity(fd, offset, bytes) ? syscall(SYS_pwrite64, fd, from, bytes, offset) : -1;
 }
-ssize_t pwrite64(int fd, const void *from, size_t bytes, off_t offset) __attribute__((alias("pwrite")));
+[[gnu::alias("pwrite")]] ssize_t pwrite64(int fd, const void *from, size_t bytes, off_t offset);
 
 ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset) {
   return log_vector(fd, offset, iov, count) ? syscall(SYS_pwritev, fd, iov, count, offset, 0l) : -1;
 }
-ssize_t pwritev64(int fd, const struct iovec *iov, int count, off_t offset) __attribute__((alias("pwritev")));
+[[gnu::alias("pwritev")]] ssize_t pwritev64(int fd, const struct iovec *iov, int count, off_t offset);
 
 ssize_t pwritev2(int fd, const struct iovec *iov, int count, off_t offset, int flags) {
   return log_vector(fd, offset, iov, count) ? syscall(SYS_pwritev2, fd, iov, count, offset, 0l, flags) : -1;
 }
-ssize_t pwritev64v2(int fd, const struct iovec *iov, int count, off_t offset, int flags) __attribute__((alias("pwritev2")));
+[[gnu::alias("pwritev2")]] ssize_t pwritev64v2(int fd, const struct iovec *iov, int count, off_t offset, int flags);
 
 static bool log_request(const struct iocb *request) {
   int fd = (int)request->aio_fildes;

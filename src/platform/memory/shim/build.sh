@@ -5,8 +5,23 @@ root=$(cd "$(dirname "$0")/../../../.." && pwd)
 shim=$root/build/twinrun-shim.so
 mkdir -p "$root/build"
 trap 'rm -f "$shim.$$"' EXIT
-# gnu2x is C23 under a name that Debian 12's GCC also knows.
-gcc -std=gnu2x -shared -fPIC -O2 -Wall -Wextra -Werror -o "$shim.$$" "$root"/src/platform/memory/shim/*.c
+
+# Debian 12's GCC does not know C23, but its Clang 19 does.
+find_compiler() {
+  for candidate in ${CC:-gcc clang-19}; do
+    if "$candidate" -std=gnu23 -E -x c /dev/null >/dev/null 2>&1; then
+      echo "$candidate"
+      return
+    fi
+  done
+  echo "The shim needs a C23 compiler: install GCC 14 or later (on Debian 12: clang-19), or name one in CC." >&2
+  return 1
+}
+compiler=$(find_compiler)
+# Only Clang has these warnings: about the pragma for GCC's analyzer, and about KVM's structs. GCC ignores the options.
+warnings="-Wall -Wextra -Werror -Wno-unknown-warning-option -Wno-gnu-variable-sized-type-not-at-end"
+# shellcheck disable=SC2086 # A list of words.
+"$compiler" -std=gnu23 -shared -fPIC -O2 $warnings -o "$shim.$$" "$root"/src/platform/memory/shim/*.c
 
 # The shim runs with the glibc of KubeVirt's launcher image, and QEMU does not start if that lacks a version. RHEL 8 has 2.28.
 minor_max=28

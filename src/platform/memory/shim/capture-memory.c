@@ -25,8 +25,8 @@ bool has_engine(void) {
 
 int open_capture(int permit_fd) {
   progress_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-  capture = progress_fd < 0 ? NULL : map_shared_memory("twinrun-capture", sizeof *capture, &memfd);
-  if (capture == NULL) {
+  capture = progress_fd < 0 ? nullptr : map_shared_memory("twinrun-capture", sizeof *capture, &memfd);
+  if (capture == nullptr) {
     close(progress_fd);
     return -1;
   }

@@ -6,8 +6,8 @@
 
 enum { PADDINGS_MAX = 256 };
 
-extern void *qio_channel_file_new_fd(int fd) QEMU_SYMBOL;
-extern void *qemu_file_new_output(void *channel) QEMU_SYMBOL;
+QEMU_SYMBOL extern void *qio_channel_file_new_fd(int fd);
+QEMU_SYMBOL extern void *qemu_file_new_output(void *channel);
 
 static int stream_fd = -1;
 /* That of the current save may exceed the buffer. */
@@ -60,7 +60,7 @@ ssize_t write_capture_stream(const struct iovec *iov, int count) {
 
 uint32_t save_devices(void) {
   static void *file;
-  if (file == NULL) {
+  if (file == nullptr) {
     file = qemu_file_new_output(qio_channel_file_new_fd(stream_fd));
   }
   known_paddings_count = paddings_count;

@@ -11,7 +11,7 @@
 
 static bool is_checkpoint_fifo(const char *path, int flags) {
   const char *name = strrchr(path, '/');
-  return (flags & O_ACCMODE) == O_WRONLY && name != NULL && strcmp(name, "/state.fifo") == 0;
+  return (flags & O_ACCMODE) == O_WRONLY && name != nullptr && strcmp(name, "/state.fifo") == 0;
 }
 
 int open64(const char *path, int flags, ...) {

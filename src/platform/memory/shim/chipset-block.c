@@ -15,7 +15,7 @@ struct sample_description {
 
 static bool is_same_as_block(const struct sample_description *sample, const struct field *array, void *stock, void *changed) {
   uint8_t *device = malloc(array->offset + (size_t)array->count);
-  if (device == NULL) {
+  if (device == nullptr) {
     return false;
   }
   for (int at = 0; at < array->count; at++) {
@@ -29,7 +29,7 @@ static bool is_same_as_block(const struct sample_description *sample, const stru
 static enum cause replace_array(void **found, void *context) {
   const struct sample_description *sample = context;
   struct field array = read_field(found, 0), block = array;
-  if (array.type != &vmstate_info_uint8 || array.size != 1 || array.flags != VMS_ARRAY || array.exists != NULL
+  if (array.type != &vmstate_info_uint8 || array.size != 1 || array.flags != VMS_ARRAY || array.exists != nullptr
       || array.offset >= DEVICE_BYTES_MAX || array.count <= 0 || array.count > REGISTER_BYTES_MAX) {
     return CAUSE_NOT_RECOGNIZED;
   }

@@ -20,17 +20,17 @@
 enum { CLOCK_BYTES = 8, SELF_TEST_ATTEMPTS = 5 };
 enum { SECTION_FULL = 0x04, SECTION_FOOTER = 0x7e, MARK_BYTES = 5 }; /* Each mark is followed by the section's number. */
 
-extern void global_state_store_running(void) QEMU_SYMBOL;
-extern void cpu_synchronize_all_states(void) QEMU_SYMBOL;
-extern int qemu_save_device_state(void *file, void **error) QEMU_SYMBOL; /* QEMU 10.0 and earlier have no `error`. */
+QEMU_SYMBOL extern void global_state_store_running(void);
+QEMU_SYMBOL extern void cpu_synchronize_all_states(void);
+QEMU_SYMBOL extern int qemu_save_device_state(void *file, void **error); /* QEMU 10.0 and earlier have no `error`. */
 /* For a VM that is paused already, it changes no run state and sends no event. */
-extern void qmp_xen_save_devices_state(const char *path, bool has_live, bool live, void **error) QEMU_SYMBOL;
-extern void error_report_err(void *error) QEMU_SYMBOL;
-extern void *qio_channel_file_new_fd(int fd) QEMU_SYMBOL;
-extern void *qemu_file_new_output(void *channel) QEMU_SYMBOL;
-extern void qemu_fflush(void *file) QEMU_SYMBOL;
-extern int qemu_fclose(void *file) QEMU_SYMBOL;
-extern void object_unref(void *object) QEMU_SYMBOL;
+QEMU_SYMBOL extern void qmp_xen_save_devices_state(const char *path, bool has_live, bool live, void **error);
+QEMU_SYMBOL extern void error_report_err(void *error);
+QEMU_SYMBOL extern void *qio_channel_file_new_fd(int fd);
+QEMU_SYMBOL extern void *qemu_file_new_output(void *channel);
+QEMU_SYMBOL extern void qemu_fflush(void *file);
+QEMU_SYMBOL extern int qemu_fclose(void *file);
+QEMU_SYMBOL extern void object_unref(void *object);
 
 static const uint8_t stream_header[] = { 'Q', 'E', 'V', 'M', 0, 0, 0, 3 };
 /* Each may need those before it. */
@@ -54,7 +54,7 @@ static void take_shortcuts(uint32_t shortcuts) {
 }
 
 static void log_error(void *error) {
-  if (error != NULL) {
+  if (error != nullptr) {
     error_report_err(error);
   }
 }
@@ -67,7 +67,7 @@ static bool save_once(void *file, uint32_t shortcuts) {
     qemu_put_buffer(file, stream_header, sizeof stream_header);
   }
   take_shortcuts(shortcuts);
-  void *error = NULL;
+  void *error = nullptr;
   int result = qemu_save_device_state(file, &error);
   take_shortcuts(0);
   qemu_fflush(file);
@@ -77,7 +77,7 @@ static bool save_once(void *file, uint32_t shortcuts) {
 
 /* ---- the states of the self-test ---- */
 
-/* `data` is NULL if the save has failed. */
+/* `data` is nullptr if the save has failed. */
 struct state {
   uint8_t *data;
   size_t bytes;
@@ -85,11 +85,11 @@ struct state {
 
 static bool save_by_qemu(int fd) {
   char path[32];
-  void *error = NULL;
+  void *error = nullptr;
   snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
   qmp_xen_save_devices_state(path, true, false, &error);
   log_error(error);
-  return error == NULL;
+  return error == nullptr;
 }
 
 static bool save_by_shim(int fd, uint32_t shortcuts) {
@@ -108,10 +108,10 @@ static struct state take_state(bool is_by_qemu, uint32_t shortcuts) {
   bool is_saved = fd >= 0 && select_patches(shortcuts) && (is_by_qemu ? save_by_qemu(fd) : save_by_shim(fd, shortcuts));
   prepare_tpm_checkpoint(); /* Otherwise the next save would reach swtpm, whose state contains the time. */
   off_t bytes = is_saved ? lseek(fd, 0, SEEK_END) : 0;
-  struct state state = { bytes > 0 ? malloc((size_t)bytes) : NULL, (size_t)bytes };
-  if (state.data != NULL && pread(fd, state.data, state.bytes, 0) != bytes) {
+  struct state state = { bytes > 0 ? malloc((size_t)bytes) : nullptr, (size_t)bytes };
+  if (state.data != nullptr && pread(fd, state.data, state.bytes, 0) != bytes) {
     free(state.data);
-    state.data = NULL;
+    state.data = nullptr;
   }
   close(fd);
   return state;
@@ -153,7 +153,7 @@ static void name_section(struct state state, size_t at, struct shortcut_report *
 static struct shortcut_report compare_once(uint32_t shortcuts) {
   struct state before = take_state(true, 0), tested = take_state(false, shortcuts), after = take_state(true, 0);
   struct shortcut_report report = { .cause = CAUSE_SAVE_FAILED };
-  if (before.data != NULL && tested.data != NULL && after.data != NULL) {
+  if (before.data != nullptr && tested.data != nullptr && after.data != nullptr) {
     size_t at = find_difference(before, tested, after);
     report.cause = at == SIZE_MAX ? CAUSE_NONE : CAUSE_DIFFERENT;
     if (at != SIZE_MAX) {
@@ -180,7 +180,7 @@ static struct shortcut_report compare(uint32_t shortcuts) {
 static void detect_header(void) {
   adds_header = false;
   struct state state = take_state(false, 0);
-  adds_header = state.data != NULL && (state.bytes < 4 || memcmp(state.data, stream_header, 4) != 0);
+  adds_header = state.data != nullptr && (state.bytes < 4 || memcmp(state.data, stream_header, 4) != 0);
   free(state.data);
 }
 
@@ -229,7 +229,7 @@ void apply_device_shortcuts(void) {
 bool save_device_state(void *file) {
   static bool is_tested;
   if (!is_shortcut_active(CHECKPOINTS)) {
-    enable_shortcut(CHECKPOINTS, NULL); /* A new engine tries again after a failure. */
+    enable_shortcut(CHECKPOINTS, nullptr); /* A new engine tries again after a failure. */
   }
   is_tested = is_tested || passes_self_test();
   return is_tested && (save_once(file, list_active_shortcuts()) || disable_shortcut(CHECKPOINTS, CAUSE_SAVE_FAILED, ""));

@@ -1,7 +1,7 @@
 /* Installs the shortcuts that change QEMU's descriptions of device state, once the machine has been created. */
 #include "vmstate.h"
 
-extern void qemu_add_machine_init_done_notifier(void *notifier) QEMU_SYMBOL;
+QEMU_SYMBOL extern void qemu_add_machine_init_done_notifier(void *notifier);
 
 static const enum shortcut installed[] = { RING_ADDRESSES, RING_SIZES, PCI_QUEUES, UNCREATED_QUEUES, CHIPSET_BLOCK, PLAIN_ARRAYS };
 
@@ -14,11 +14,11 @@ static void inherit_cause(void) {
 static void on_machine_ready(void *notifier, void *unused) {
   (void)notifier, (void)unused;
   int fields_word = 0;
-  void **recognized = NULL;
-  for (size_t layout = 0; recognized == NULL && select_field_layout(layout); layout++) {
+  void **recognized = nullptr;
+  for (size_t layout = 0; recognized == nullptr && select_field_layout(layout); layout++) {
     recognized = patch_virtio_queues(&fields_word);
   }
-  if (recognized == NULL) {
+  if (recognized == nullptr) {
     disable_shortcut(RING_ADDRESSES, CAUSE_NOT_RECOGNIZED, "VMStateField");
     inherit_cause();
   } else {

@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <linux/futex.h>
 #include <linux/userfaultfd.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -22,7 +21,7 @@ struct write {
 };
 
 /* OpenSSL's, from the Node binary. */
-extern uint8_t *SHA256(const uint8_t *data, size_t bytes, uint8_t *digest) __attribute__((weak));
+[[gnu::weak]] extern uint8_t *SHA256(const uint8_t *data, size_t bytes, uint8_t *digest);
 
 /* Returns the number of complete writes before the first short one, or a negative errno. NFS reports a lost write only once. */
 int twinrun_write_list(int fd, const struct write *writes, uint32_t count) {
@@ -72,7 +71,7 @@ int twinrun_copy_list(int userfaultfd, struct uffdio_copy *requests, uint32_t co
     syscall(SYS_futex, state, FUTEX_WAKE_PRIVATE, 1);
   }
   while (__atomic_load_n(state, __ATOMIC_SEQ_CST) != LIST_DONE) {
-    syscall(SYS_futex, state, FUTEX_WAIT_PRIVATE, LIST_RUNNING, NULL);
+    syscall(SYS_futex, state, FUTEX_WAIT_PRIVATE, LIST_RUNNING, nullptr);
   }
   return 0;
 }

@@ -29,7 +29,6 @@ void init_clock_compensation(void) {
 #include <limits.h>
 #include <linux/kvm.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -38,12 +37,12 @@ void init_clock_compensation(void) {
 #define COMPENSATION_NS_MAX 300000000000ll
 enum { STATE_WORDS = 12, TOLERANCE = 100000, MSR_TSC = 0x10 };
 
-extern int64_t timers_state[STATE_WORDS] QEMU_SYMBOL;
-extern const char RunState_lookup[] QEMU_SYMBOL;
-extern const char *qapi_enum_lookup(const void *lookup, int value) QEMU_SYMBOL;
-extern int64_t cpu_get_clock(void) QEMU_SYMBOL;
-extern int64_t cpu_get_ticks(void) QEMU_SYMBOL;
-extern void *qemu_add_vm_change_state_handler_prio(void (*callback)(void *, bool, int), void *opaque, int priority) QEMU_SYMBOL;
+QEMU_SYMBOL extern int64_t timers_state[STATE_WORDS];
+QEMU_SYMBOL extern const char RunState_lookup[];
+QEMU_SYMBOL extern const char *qapi_enum_lookup(const void *lookup, int value);
+QEMU_SYMBOL extern int64_t cpu_get_clock(void);
+QEMU_SYMBOL extern int64_t cpu_get_ticks(void);
+QEMU_SYMBOL extern void *qemu_add_vm_change_state_handler_prio(void (*callback)(void *, bool, int), void *opaque, int priority);
 
 struct clock {
   int64_t *offset, saved;
@@ -76,11 +75,11 @@ static int64_t measure_outage_ns(void) {
 
 /* Finds the only word that equals the guest clock minus the host clock. Both clocks must be running. */
 static int64_t *find_offset(int64_t (*read_guest)(void), int64_t (*read_host)(void)) {
-  int64_t *found = NULL, before = read_host(), guest = read_guest(), after = read_host();
+  int64_t *found = nullptr, before = read_host(), guest = read_guest(), after = read_host();
   for (int64_t *word = timers_state; word < timers_state + STATE_WORDS; word++) {
     if (*word >= guest - after - TOLERANCE && *word <= guest - before + TOLERANCE) {
-      if (found != NULL) {
-        return NULL;
+      if (found != nullptr) {
+        return nullptr;
       }
       found = word;
     }
@@ -95,11 +94,11 @@ static void advance_clocks(int64_t ns) {
 }
 
 static bool find_offsets(void) {
-  if (time_clock.offset == NULL) {
+  if (time_clock.offset == nullptr) {
     time_clock.offset = find_offset(cpu_get_clock, read_ns);
     tick_clock.offset = find_offset(cpu_get_ticks, read_ticks);
   }
-  return time_clock.offset != NULL && tick_clock.offset != NULL;
+  return time_clock.offset != nullptr && tick_clock.offset != nullptr;
 }
 
 static void on_resume(void) {
@@ -146,7 +145,7 @@ void init_clock_compensation(void) {
   shared->clock = CLOCK_COMPENSATED;
   started.ns = read_ns();
   started.ticks = read_ticks();
-  qemu_add_vm_change_state_handler_prio(on_state_change, NULL, INT_MIN);
+  qemu_add_vm_change_state_handler_prio(on_state_change, nullptr, INT_MIN);
 }
 
 /* ---- KVM ---- */
@@ -172,7 +171,7 @@ static void set_tsc(int vcpu, uint64_t desired) {
 static void advance_tsc(int vcpu, struct kvm_msrs *msrs) {
   for (struct kvm_msr_entry *entry = msrs->entries; entry < msrs->entries + msrs->nmsrs; entry++) {
     if (entry->index == MSR_TSC) {
-      int64_t khz = raw_ioctl(vcpu, KVM_GET_TSC_KHZ, NULL), lost = measure_outage_ns();
+      int64_t khz = raw_ioctl(vcpu, KVM_GET_TSC_KHZ, nullptr), lost = measure_outage_ns();
       entry->data += khz > 0 ? (uint64_t)(lost / 1000 * khz / 1000) : 0;
       if (!is_tsc_set) {
         set_tsc(vcpu, entry->data);

@@ -26,8 +26,8 @@ static struct {
 /* True if an argument enables the balloon's free page reporting, as an option or in libvirt's JSON. */
 static bool has_page_reporting(char **arguments) {
   static const char name[] = "free-page-reporting";
-  for (; *arguments != NULL; arguments++) {
-    for (const char *at = strstr(*arguments, name); at != NULL; at = strstr(at, name)) {
+  for (; *arguments != nullptr; arguments++) {
+    for (const char *at = strstr(*arguments, name); at != nullptr; at = strstr(at, name)) {
       at += sizeof name - 1;
       at += strspn(at, "\": =");
       if (strncmp(at, "false", 5) != 0 && strncmp(at, "off", 3) != 0) {
@@ -39,7 +39,7 @@ static bool has_page_reporting(char **arguments) {
 }
 
 void watch_guest_memory(char **arguments, void (*notify)(void)) {
-  ignores_discards = arguments != NULL && has_page_reporting(arguments);
+  ignores_discards = arguments != nullptr && has_page_reporting(arguments);
   on_first_mapping = notify;
 }
 
@@ -72,8 +72,8 @@ static void record_mapping(void *address, size_t bytes, int prot, int flags, int
     open_userfaultfd(); /* Not in start(): with -daemonize the memory belongs to the forked child. */
   }
   void (*notify)(void) = on_first_mapping;
-  on_first_mapping = NULL;
-  if (notify != NULL) {
+  on_first_mapping = nullptr;
+  if (notify != nullptr) {
     notify();
   }
   static uint32_t order;
@@ -106,7 +106,7 @@ void *mmap(void *address, size_t bytes, int prot, int flags, int fd, off_t offse
   }
   return at;
 }
-void *mmap64(void *address, size_t bytes, int prot, int flags, int fd, off_t offset) __attribute__((alias("mmap")));
+[[gnu::alias("mmap")]] void *mmap64(void *address, size_t bytes, int prot, int flags, int fd, off_t offset);
 
 static const struct mapping *find_mapping(const void *address) {
   for (uint32_t slot = 0; shared && slot < shared->mapping_count; slot++) {
@@ -114,7 +114,7 @@ static const struct mapping *find_mapping(const void *address) {
       return &shared->mappings[slot];
     }
   }
-  return NULL;
+  return nullptr;
 }
 
 /*
@@ -124,7 +124,7 @@ static const struct mapping *find_mapping(const void *address) {
 int madvise(void *address, size_t bytes, int advice) {
   const struct mapping *mapping = find_mapping(address);
   bool is_discard = advice == MADV_DONTNEED || advice == MADV_REMOVE;
-  if (mapping != NULL && (advice == MADV_HUGEPAGE ? mapping->flags & MAPPING_SHARED : is_discard && ignores_discards)) {
+  if (mapping != nullptr && (advice == MADV_HUGEPAGE ? mapping->flags & MAPPING_SHARED : is_discard && ignores_discards)) {
     return 0;
   }
   return (int)syscall(SYS_madvise, address, bytes, advice);
@@ -168,4 +168,4 @@ int fallocate(int fd, int mode, off_t offset, off_t bytes) {
   }
   return log_activity(fd, offset, (size_t)bytes) ? (int)syscall(SYS_fallocate, fd, mode, offset, bytes) : -1;
 }
-int fallocate64(int fd, int mode, off_t offset, off_t bytes) __attribute__((alias("fallocate")));
+[[gnu::alias("fallocate")]] int fallocate64(int fd, int mode, off_t offset, off_t bytes);

@@ -12,13 +12,13 @@
 
 enum { NOT_SEARCHED = -2, NOT_FOUND = -1 };
 
-extern void *qemu_get_aio_context(void) QEMU_SYMBOL;
-extern uint32_t *blk_new(void *context, uint64_t permissions, uint64_t shared_permissions) QEMU_SYMBOL;
-extern void blk_unref(void *backend) QEMU_SYMBOL;
-extern uint32_t *blk_all_next(void *backend) QEMU_SYMBOL;
-extern void *blk_get_aio_context(void *backend) QEMU_SYMBOL;
-extern void blk_inc_in_flight(void *backend) QEMU_SYMBOL;
-extern void blk_dec_in_flight(void *backend) QEMU_SYMBOL;
+QEMU_SYMBOL extern void *qemu_get_aio_context(void);
+QEMU_SYMBOL extern uint32_t *blk_new(void *context, uint64_t permissions, uint64_t shared_permissions);
+QEMU_SYMBOL extern void blk_unref(void *backend);
+QEMU_SYMBOL extern uint32_t *blk_all_next(void *backend);
+QEMU_SYMBOL extern void *blk_get_aio_context(void *backend);
+QEMU_SYMBOL extern void blk_inc_in_flight(void *backend);
+QEMU_SYMBOL extern void blk_dec_in_flight(void *backend);
 
 static bool is_request_count(uint32_t *backend, size_t word) {
   blk_inc_in_flight(backend);
@@ -56,7 +56,7 @@ bool are_disks_idle(void) {
   if (word == NOT_FOUND) {
     return disable_shortcut(IDLE_DISKS, CAUSE_NOT_RECOGNIZED, "BlockBackend");
   }
-  for (uint32_t *backend = blk_all_next(NULL); backend != NULL; backend = blk_all_next(backend)) {
+  for (uint32_t *backend = blk_all_next(nullptr); backend != nullptr; backend = blk_all_next(backend)) {
     /* An iothread could begin a request after its count has been read. */
     if (blk_get_aio_context(backend) != qemu_get_aio_context() || __atomic_load_n(&backend[word], __ATOMIC_SEQ_CST) != 0) {
       return false;

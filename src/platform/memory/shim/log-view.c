@@ -14,8 +14,8 @@ struct log {
 };
 
 /* A mutex whose size depends on the build, the block used last, the first block, and a pointer to each log. */
-extern void *ram_list[] QEMU_SYMBOL;
-extern int qemu_ram_foreach_block(int (*visit)(void *block, void *context), void *context) QEMU_SYMBOL;
+QEMU_SYMBOL extern void *ram_list[];
+QEMU_SYMBOL extern int qemu_ram_foreach_block(int (*visit)(void *block, void *context), void *context);
 
 static void **logs;
 
@@ -29,7 +29,7 @@ static int find_logs(void *first_block, void *unused) {
 
 bool open_log_view(void) {
   return enable_shortcut(LOG_VIEW, FIND_MISSING(ram_list, qemu_ram_foreach_block))
-         && ((qemu_ram_foreach_block(find_logs, NULL) && logs != NULL)
+         && ((qemu_ram_foreach_block(find_logs, nullptr) && logs != nullptr)
              || disable_shortcut(LOG_VIEW, CAUSE_NOT_RECOGNIZED, "RAMList"));
 }
 

@@ -48,7 +48,7 @@ static bool try_lock(void) {
 
 /* QEMU retries as soon as the tap is writable, which it always is. The short sleep avoids a busy loop. */
 static ssize_t retry_later(void) {
-  nanosleep(&(struct timespec){ .tv_nsec = 200000 }, NULL);
+  nanosleep(&(struct timespec){ .tv_nsec = 200000 }, nullptr);
   errno = EAGAIN;
   return -1;
 }

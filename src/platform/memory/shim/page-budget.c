@@ -14,7 +14,7 @@
 
 enum { HOLD_MS_MAX = 1000, HOLD_POLL_US = 20000, BREAK_US = 5000, CHECK_US_MAX = 100000, GAP_COUNTS_MIN = 4 };
 
-extern bool tcg_allowed QEMU_SYMBOL;
+QEMU_SYMBOL extern bool tcg_allowed;
 
 static int timer_fd;
 static bool is_held, is_abandoned, is_writing;
@@ -23,7 +23,7 @@ static double renewed_at, hold_ends_at, counted_cpu_ms, count_took_ms;
 
 /* 0 stops the timer. */
 static void wake_in(uint32_t us) {
-  timerfd_settime(timer_fd, 0, &(struct itimerspec){ .it_value = { us / 1000000, us % 1000000 * 1000 } }, NULL);
+  timerfd_settime(timer_fd, 0, &(struct itimerspec){ .it_value = { us / 1000000, us % 1000000 * 1000 } }, nullptr);
 }
 
 static bool has_budget(void) {
@@ -61,7 +61,7 @@ static void check_budget(void) {
   if (!has_run || !runstate_is_running()) {
     return;
   }
-  bool must_pause = &tcg_allowed != NULL && tcg_allowed;
+  bool must_pause = &tcg_allowed != nullptr && tcg_allowed;
   if (must_pause) {
     pause_all_vcpus();
   }
@@ -130,7 +130,7 @@ void renew_page_budget(void) {
 bool init_page_budget(void) {
   timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
   if (timer_fd >= 0) {
-    qemu_set_fd_handler(timer_fd, on_timer, NULL, NULL);
+    qemu_set_fd_handler(timer_fd, on_timer, nullptr, nullptr);
   }
   return timer_fd >= 0;
 }

@@ -6,7 +6,6 @@
  */
 #define _GNU_SOURCE
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -102,7 +101,7 @@ static void add_copy(struct batch *batch, uint64_t page, size_t offset, const ui
 static uint8_t *find_admitted(const struct mapped_pages *mapped, uint64_t page) {
   uint64_t index = page - mapped->first_page;
   bool is_admitted = index < mapped->pages && (mapped->admitted[index / WINDOW_PAGES] >> index % WINDOW_PAGES & 1);
-  return is_admitted ? mapped->memory + index * PAGE_BYTES : NULL;
+  return is_admitted ? mapped->memory + index * PAGE_BYTES : nullptr;
 }
 
 static void admit(struct mapped_pages *mapped, uint64_t page) {
@@ -123,10 +122,10 @@ int twinrun_copy_pages(struct guest *guest, struct mapped_pages *mapped, int is_
   for (uint32_t run = 0; run < runs_count; run++) {
     bool is_short = counts[run] <= MAPPED_RUN_PAGES_MAX;
     for (uint64_t page = starts[run], end = page + counts[run]; page < end && batch.result == COPIED; page++, data += PAGE_BYTES) {
-      uint8_t *memory = is_short ? find_admitted(mapped, page) : NULL;
-      if (memory != NULL) {
+      uint8_t *memory = is_short ? find_admitted(mapped, page) : nullptr;
+      if (memory != nullptr) {
         const uint8_t *next = find_admitted(mapped, page + 1 == end && run + 1 < runs_count ? starts[run + 1] : page + 1);
-        copy_page(is_write ? memory : data, is_write ? data : memory, next != NULL ? next : memory);
+        copy_page(is_write ? memory : data, is_write ? data : memory, next != nullptr ? next : memory);
         continue;
       }
       add_copy(&batch, page, 0, data, PAGE_BYTES);
@@ -143,7 +142,7 @@ static uint64_t read_mask(const uint32_t *masks, size_t index) {
 }
 
 static void prefetch_blocks(const uint8_t *memory, uint64_t mask) {
-  for (; memory != NULL && mask != 0; mask &= mask - 1) {
+  for (; memory != nullptr && mask != 0; mask &= mask - 1) {
     __builtin_prefetch(memory + __builtin_ctzll(mask) * BLOCK_BYTES, 1);
   }
 }
@@ -163,7 +162,7 @@ int twinrun_write_blocks(struct guest *guest, struct mapped_pages *mapped, const
     uint8_t *memory = find_admitted(mapped, pages[index]);
     for (uint64_t mask = read_mask(masks, index); mask != 0 && batch.result == COPIED; mask &= mask - 1, data += BLOCK_BYTES) {
       size_t offset = (size_t)__builtin_ctzll(mask) * BLOCK_BYTES;
-      if (memory != NULL) {
+      if (memory != nullptr) {
         memcpy(memory + offset, data, BLOCK_BYTES);
       } else {
         add_copy(&batch, pages[index], offset, data, BLOCK_BYTES);

@@ -119,7 +119,7 @@ static struct versions find_versions(const struct page_sort *sort, size_t at) {
 
 void sort_pages(const struct page_sort *sort) {
   size_t full_count = plan_pages(sort);
-  uint8_t *full = sort->full, *changes = sort->changes != NULL ? sort->changes : full + full_count * PAGE_BYTES;
+  uint8_t *full = sort->full, *changes = sort->changes != nullptr ? sort->changes : full + full_count * PAGE_BYTES;
   for (size_t at = 0; at < sort->count; at++) {
     struct versions own = find_versions(sort, at), next = find_versions(sort, at + 1 < sort->count ? at + 1 : at);
     sort->table->is_full[at] = plan[at].is_full;

@@ -1,7 +1,6 @@
 /* The delta encoder (page-deltas.c). It runs in QEMU for the shim's checkpoints, and in the engine for all others. */
 #ifndef TWINRUN_PAGE_DELTAS_H
 #define TWINRUN_PAGE_DELTAS_H
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -27,7 +26,7 @@ struct cache_index {
   } slots[1 + CACHE_PAGES_MAX];
   uint32_t rejected[CACHE_PAGES_MAX * REJECTED_HASHES / 32];
 };
-_Static_assert(sizeof(struct cache_index) <= 256 << 10, "sent-pages.ts allocates it");
+static_assert(sizeof(struct cache_index) <= 256 << 10, "sent-pages.ts allocates it");
 
 struct page_sort {
   struct cache_index *index;
@@ -40,11 +39,11 @@ struct page_sort {
 };
 
 void twinrun_clear_cache(struct cache_index *index, uint32_t slots_count);
-__attribute__((visibility("hidden"))) void sort_pages(const struct page_sort *sort);
+[[gnu::visibility("hidden")]] void sort_pages(const struct page_sort *sort);
 
 /* Vectors of 16 bytes need no CPU feature beyond the architecture's baseline. */
 static inline bool block_differs(const uint8_t *one, const uint8_t *other) {
-  typedef uint64_t vector __attribute__((vector_size(16), aligned(1), may_alias));
+  typedef uint64_t vector [[gnu::vector_size(16), gnu::aligned(1), gnu::may_alias]];
   const vector *a = (const vector *)one, *b = (const vector *)other;
   vector bits = (a[0] ^ b[0]) | (a[1] ^ b[1]) | (a[2] ^ b[2]) | (a[3] ^ b[3]);
   return (bits[0] | bits[1]) != 0;

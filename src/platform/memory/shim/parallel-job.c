@@ -12,7 +12,7 @@
 enum { JOB_NONE, JOB_QUEUED, JOB_RUNNING };
 
 /* From GLib, because pthread_create would tie the shim to the glibc that it was built with. */
-extern void *g_thread_try_new(const char *name, void *(*run)(void *), void *argument, void **error) QEMU_SYMBOL;
+QEMU_SYMBOL extern void *g_thread_try_new(const char *name, void *(*run)(void *), void *argument, void **error);
 
 static uint32_t state;
 static void (*job)(void);
@@ -31,7 +31,7 @@ static void *serve_jobs(void *unused) {
   for (;;) {
     uint32_t seen = __atomic_load_n(&state, __ATOMIC_SEQ_CST);
     if (seen != JOB_QUEUED) {
-      syscall(SYS_futex, &state, FUTEX_WAIT_PRIVATE, seen, NULL);
+      syscall(SYS_futex, &state, FUTEX_WAIT_PRIVATE, seen, nullptr);
     } else if (try_job()) {
       syscall(SYS_futex, &state, FUTEX_WAKE_PRIVATE, 1);
     }
@@ -44,14 +44,14 @@ static void start_thread(void) {
   sigset_t all, before;
   sigfillset(&all);
   sigprocmask(SIG_SETMASK, &all, &before);
-  if (g_thread_try_new("twinrun-pages", serve_jobs, NULL, NULL) == NULL) {
+  if (g_thread_try_new("twinrun-pages", serve_jobs, nullptr, nullptr) == nullptr) {
     disable_shortcut(PAGE_THREAD, CAUSE_NO_RESOURCE, "thread");
   }
-  sigprocmask(SIG_SETMASK, &before, NULL);
+  sigprocmask(SIG_SETMASK, &before, nullptr);
 }
 
 void start_job(void (*run)(void)) {
-  if (job == NULL && enable_shortcut(PAGE_THREAD, FIND_MISSING(g_thread_try_new))) {
+  if (job == nullptr && enable_shortcut(PAGE_THREAD, FIND_MISSING(g_thread_try_new))) {
     start_thread();
   }
   job = run;
@@ -62,6 +62,6 @@ void start_job(void (*run)(void)) {
 void finish_job(void) {
   try_job();
   while (__atomic_load_n(&state, __ATOMIC_SEQ_CST) != JOB_NONE) {
-    syscall(SYS_futex, &state, FUTEX_WAIT_PRIVATE, JOB_RUNNING, NULL);
+    syscall(SYS_futex, &state, FUTEX_WAIT_PRIVATE, JOB_RUNNING, nullptr);
   }
 }

@@ -23,9 +23,9 @@ static size_t plain_arrays_count;
 
 /* Copies `count` numbers to big-endian order. Each side has its own distance between them. */
 static void encode_column(uint8_t *to, size_t to_step, const uint8_t *from, size_t from_step, size_t size, size_t count) {
-  typedef uint16_t __attribute__((aligned(1), may_alias)) u16;
-  typedef uint32_t __attribute__((aligned(1), may_alias)) u32;
-  typedef uint64_t __attribute__((aligned(1), may_alias)) u64;
+  typedef uint16_t u16 [[gnu::aligned(1), gnu::may_alias]];
+  typedef uint32_t u32 [[gnu::aligned(1), gnu::may_alias]];
+  typedef uint64_t u64 [[gnu::aligned(1), gnu::may_alias]];
   for (; count > 0; count--, to += to_step, from += from_step) {
     if (size == 4) {
       *(u32 *)to = htobe32(*(const u32 *)from);
@@ -45,7 +45,7 @@ static int save_plain_array(void *file, void *first, size_t size, const struct q
   const struct plain_array *array = (const struct plain_array *)field.type;
   size_t count = (size_t)field.count; /* Not the stock count, because virtio-queues.c lowers it. */
   uint8_t *column = memset(encoded, 0, count * array->item_bytes);
-  for (const struct field *member = array->members; member->name != NULL; member++) {
+  for (const struct field *member = array->members; member->name != nullptr; member++) {
     for (int index = 0; index < count_items(member); index++, column += member->size) {
       if (member->type != &vmstate_info_unused_buffer) {
         encode_column(column, array->item_bytes, (uint8_t *)first + member->offset + index * member->size, size, member->size,
@@ -123,7 +123,7 @@ static size_t count_device_fields(const void *fields, int fields_word) {
   for (size_t count = 0; count < DEVICE_FIELDS_MAX && is_structure(locate_field(fields, count), measure_fields(1)); count++) {
     struct field field = read_field(fields, count);
     if (!is_readable(field.name, 1)) {
-      return has_array && field.name == NULL ? count : 0;
+      return has_array && field.name == nullptr ? count : 0;
     }
     has_array |= is_plain_array(&field, fields_word);
   }
@@ -140,8 +140,8 @@ static enum cause add_device_arrays(void **description, void *context) {
   struct search *search = context;
   void **fields = &description[search->fields_word];
   size_t count = count_device_fields(*fields, search->fields_word);
-  void *copy = count == 0 ? NULL : malloc(measure_fields(count + 1));
-  if (copy != NULL) {
+  void *copy = count == 0 ? nullptr : malloc(measure_fields(count + 1));
+  if (copy != nullptr) {
     memcpy(copy, *fields, measure_fields(count + 1));
     for (size_t i = 0; i < count; i++) {
       add_plain_array(locate_field(copy, i), search->fields_word);
@@ -158,7 +158,7 @@ void find_plain_arrays(int fields_word) {
   for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
     find_and_replace(names[i], add_device_arrays, &search);
   }
-  if (enable_shortcut(PLAIN_ARRAYS, NULL) && search.cause != CAUSE_NONE) {
+  if (enable_shortcut(PLAIN_ARRAYS, nullptr) && search.cause != CAUSE_NONE) {
     disable_shortcut(PLAIN_ARRAYS, search.cause, "arrays of numbers");
   }
 }

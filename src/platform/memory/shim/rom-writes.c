@@ -19,10 +19,10 @@ struct callbacks {
   write_callback *write_with_attributes;
 };
 
-extern const char *qemu_ram_get_idstr(void *block) QEMU_SYMBOL;
-extern void qemu_register_reset(void (*on_reset)(void *), void *opaque) QEMU_SYMBOL;
-extern void *memory_region_owner(void *region) QEMU_SYMBOL;
-extern void *object_dynamic_cast(void *object, const char *type) QEMU_SYMBOL;
+QEMU_SYMBOL extern const char *qemu_ram_get_idstr(void *block);
+QEMU_SYMBOL extern void qemu_register_reset(void (*on_reset)(void *), void *opaque);
+QEMU_SYMBOL extern void *memory_region_owner(void *region);
+QEMU_SYMBOL extern void *object_dynamic_cast(void *object, const char *type);
 
 bool has_unlogged_rom_write;
 static write_callback *stock_write_flash;
@@ -45,14 +45,14 @@ static bool watch_flash(void **region, void *device) {
     if (region[word + 1] != device || !is_structure(callbacks, sizeof *callbacks) || callbacks->read || callbacks->write) {
       continue;
     }
-    if (stock_write_flash == NULL && is_readable(callbacks->write_with_attributes, 1)) {
+    if (stock_write_flash == nullptr && is_readable(callbacks->write_with_attributes, 1)) {
       stock_write_flash = callbacks->write_with_attributes;
       write_constant(&callbacks->write_with_attributes, &(write_callback *){ write_flash }, sizeof(void *));
     }
     if (callbacks->write_with_attributes == write_flash) {
       return true;
     }
-    if (callbacks->write_with_attributes == stock_write_flash && stock_write_flash != NULL) {
+    if (callbacks->write_with_attributes == stock_write_flash && stock_write_flash != nullptr) {
       return disable_shortcut(ROM_WATCH, CAUSE_READ_ONLY, "");
     }
     break;
@@ -67,7 +67,7 @@ bool open_rom_watch(void) {
     return false;
   }
   if (!watches_resets) {
-    qemu_register_reset(on_reset, NULL);
+    qemu_register_reset(on_reset, nullptr);
     watches_resets = true;
   }
   return true;
@@ -81,5 +81,5 @@ bool watch_rom(void *block, void *region) {
     }
   }
   void *flash = object_dynamic_cast(memory_region_owner(region), "cfi.pflash01");
-  return flash != NULL && watch_flash(region, flash);
+  return flash != nullptr && watch_flash(region, flash);
 }

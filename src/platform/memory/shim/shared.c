@@ -28,9 +28,9 @@ size_t sum_bytes(const struct iovec *iov, size_t count) {
 void *map_shared_memory(const char *name, size_t bytes, int *fd) {
   *fd = memfd_create(name, MFD_CLOEXEC | MFD_ALLOW_SEALING);
   bool is_open = *fd >= 0 && ftruncate(*fd, (off_t)bytes) == 0 && syscall(SYS_fcntl, *fd, F_ADD_SEALS, F_SEAL_SHRINK) == 0;
-  void *at = is_open ? (void *)syscall(SYS_mmap, NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, *fd, (off_t)0) : MAP_FAILED;
+  void *at = is_open ? (void *)syscall(SYS_mmap, nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, *fd, (off_t)0) : MAP_FAILED;
   if (at == MAP_FAILED && *fd >= 0) {
     syscall(SYS_close, *fd); /* Not close, which write-ring.c replaces. */
   }
-  return at == MAP_FAILED ? NULL : at;
+  return at == MAP_FAILED ? nullptr : at;
 }

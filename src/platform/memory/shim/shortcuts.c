@@ -12,7 +12,7 @@ struct version_info {
     int64_t major, minor, micro;
   } *qemu;
 };
-extern struct version_info *qmp_query_version(void **error) QEMU_SYMBOL;
+QEMU_SYMBOL extern struct version_info *qmp_query_version(void **error);
 
 enum speedups speedups;
 static struct shortcut_report reports[SHORTCUTS];
@@ -20,18 +20,18 @@ static struct shortcut_report reports[SHORTCUTS];
 const char *find_missing(const char *names, const void *const *symbols, size_t count) {
   for (size_t index = 0; index < count; index++, names += strcspn(names, ",")) {
     names += strspn(names, ", &");
-    if (symbols[index] == NULL) {
+    if (symbols[index] == nullptr) {
       return names;
     }
   }
-  return NULL;
+  return nullptr;
 }
 
 static void publish(enum shortcut shortcut, enum cause cause, const char *subject) {
   struct shortcut_report report = { .cause = (uint8_t)cause };
   snprintf(report.subject, sizeof report.subject, "%.*s", (int)strcspn(subject, ","), subject);
   reports[shortcut] = report;
-  if (shared != NULL) {
+  if (shared != nullptr) {
     memcpy(shared->shortcuts[shortcut].subject, report.subject, sizeof report.subject);
     __atomic_store_n(&shared->shortcuts[shortcut].cause, report.cause, __ATOMIC_RELEASE);
   }
@@ -47,7 +47,7 @@ static bool check_version(enum shortcut shortcut) {
   if (!qmp_query_version) {
     return disable_shortcut(shortcut, CAUSE_NO_SYMBOL, "qmp_query_version");
   }
-  version = version ?: qmp_query_version(NULL)->qemu;
+  version = version ?: qmp_query_version(nullptr)->qemu;
   int64_t minor = version->minor + (version->micro >= DEVELOPMENT_MICRO);
   if (version->major < TESTED_MAJOR || (version->major == TESTED_MAJOR && minor <= TESTED_MINOR)) {
     return true;
@@ -61,7 +61,7 @@ bool enable_shortcut(enum shortcut shortcut, const char *missing_symbol) {
   if (speedups == SPEEDUPS_OFF) {
     return disable_shortcut(shortcut, CAUSE_TURNED_OFF, "");
   }
-  if (missing_symbol != NULL) {
+  if (missing_symbol != nullptr) {
     return disable_shortcut(shortcut, CAUSE_NO_SYMBOL, missing_symbol);
   }
   if (shortcut >= SHORT_STOP && speedups != SPEEDUPS_ALL && !check_version(shortcut)) {

@@ -27,7 +27,7 @@ enum shortcut {
   IDLE_IOEVENTFDS,  /* virtio-notifiers.c */
   SHORTCUTS
 };
-_Static_assert((int)SHORTCUTS <= (int)SHORTCUTS_MAX, "layout is shared with shortcuts.ts");
+static_assert((int)SHORTCUTS <= (int)SHORTCUTS_MAX, "layout is shared with shortcuts.ts");
 
 enum cause {
   CAUSE_UNKNOWN, /* Nothing has needed the shortcut yet. */
@@ -47,7 +47,7 @@ enum cause {
 /* TWINRUN_SPEEDUPS. `all` treats any version of QEMU as tested. */
 enum speedups { SPEEDUPS_OFF, SPEEDUPS_ON, SPEEDUPS_ALL };
 
-/* Returns the name of the first of these symbols that QEMU lacks, or NULL. The name ends with a comma or a NUL. */
+/* Returns the name of the first of these symbols that QEMU lacks, or nullptr. The name ends with a comma or a NUL. */
 #define FIND_MISSING(...)                                                                                                          \
   find_missing(#__VA_ARGS__, (const void *[]){ __VA_ARGS__ }, sizeof((const void *[]){ __VA_ARGS__ }) / sizeof(void *))
 

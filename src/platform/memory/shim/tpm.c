@@ -16,7 +16,6 @@
 #include <endian.h>
 #include <errno.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -34,9 +33,9 @@ struct tpm_list {
     char *id;
   } *value;
 };
-extern struct tpm_list *qmp_query_tpm(void **error) QEMU_SYMBOL;
-extern void *qemu_find_tpm_be(const char *id) QEMU_SYMBOL;
-extern void tpm_backend_finish_sync(void *backend) QEMU_SYMBOL;
+QEMU_SYMBOL extern struct tpm_list *qmp_query_tpm(void **error);
+QEMU_SYMBOL extern void *qemu_find_tpm_be(const char *id);
+QEMU_SYMBOL extern void tpm_backend_finish_sync(void *backend);
 
 /* swtpm's responses: u32 result, flags, total length and length, big-endian, followed by the blob. */
 static struct blob {
@@ -76,14 +75,14 @@ int socketpair(int domain, int type, int protocol, int fds[2]) {
 
 static void detect_sockets(int fd, const struct msghdr *message) {
   const struct cmsghdr *control = CMSG_FIRSTHDR(message);
-  if (control != NULL && control->cmsg_type == SCM_RIGHTS && memcmp(CMSG_DATA(control), &last_pair[1], sizeof(int)) == 0
+  if (control != nullptr && control->cmsg_type == SCM_RIGHTS && memcmp(CMSG_DATA(control), &last_pair[1], sizeof(int)) == 0
       && message->msg_iov->iov_len == 4 && read_word(message->msg_iov->iov_base, 0) == CMD_SET_DATAFD && qmp_query_tpm
       && qemu_find_tpm_be && tpm_backend_finish_sync) {
     control_fd = fd;
     control_inode = read_inode(fd);
     data_fd = last_pair[0];
     shared->has_tpm = 1;
-    enable_shortcut(TPM_CACHE, NULL);
+    enable_shortcut(TPM_CACHE, nullptr);
   }
 }
 
@@ -131,8 +130,8 @@ void prepare_tpm_checkpoint(void) {
   if (data_fd < 0) {
     return;
   }
-  if (backend == NULL) {
-    backend = qemu_find_tpm_be(qmp_query_tpm(NULL)->value->id); /* QEMU supports one TPM. */
+  if (backend == nullptr) {
+    backend = qemu_find_tpm_be(qmp_query_tpm(nullptr)->value->id); /* QEMU supports one TPM. */
   }
   tpm_backend_finish_sync(backend);
   is_checkpoint = true;
@@ -158,7 +157,7 @@ static bool send_cold_init(void) {
 /* The body of CMD_SET_STATEBLOB also passes through here. It is longer than any command. */
 static bool intercept_control(const struct iovec *request) {
   uint32_t command = request->iov_len == 8 || request->iov_len == 16 ? read_word(request->iov_base, 0) : 0;
-  recording = NULL;
+  recording = nullptr;
   replay.bytes = 0;
   if (command == CMD_GET_STATEBLOB && request->iov_len == 16) {
     return respond_with_blob(read_word(request->iov_base, 2));
@@ -205,14 +204,14 @@ size_t replay_tpm_response(int fd, struct msghdr *message) {
 void record_tpm_response(int fd, const struct msghdr *message, size_t bytes) {
   if (fd == data_fd) {
     __atomic_store_n(&shared->tpm_command, 0, __ATOMIC_SEQ_CST);
-  } else if (fd == control_fd && recording != NULL) {
+  } else if (fd == control_fd && recording != nullptr) {
     bool fits = bytes <= message->msg_iov->iov_len && bytes <= BLOB_BYTES_MAX - recording->bytes;
     if (fits) {
       memcpy(recording->response + recording->bytes, message->msg_iov->iov_base, bytes);
       recording->bytes += bytes;
     }
     if (!fits || is_complete(recording)) {
-      recording = NULL;
+      recording = nullptr;
     }
   }
 }

@@ -11,15 +11,15 @@
 
 enum { KVM_PUT_RUNTIME_STATE = 1, VCPUS_MAX = 4096 };
 
-extern void *qemu_get_cpu(int index) QEMU_SYMBOL;
-extern void run_on_cpu(void *vcpu, void (*run)(void *vcpu, void *context), void *context) QEMU_SYMBOL;
-extern void cpu_synchronize_state(void *vcpu) QEMU_SYMBOL;
+QEMU_SYMBOL extern void *qemu_get_cpu(int index);
+QEMU_SYMBOL extern void run_on_cpu(void *vcpu, void (*run)(void *vcpu, void *context), void *context);
+QEMU_SYMBOL extern void cpu_synchronize_state(void *vcpu);
 /* Older versions have no `error`. */
-extern int kvm_arch_put_registers(void *vcpu, int level, void **error) QEMU_SYMBOL;
-extern int kvm_arch_get_registers(void *vcpu, void **error) QEMU_SYMBOL;
+QEMU_SYMBOL extern int kvm_arch_put_registers(void *vcpu, int level, void **error);
+QEMU_SYMBOL extern int kvm_arch_get_registers(void *vcpu, void **error);
 
 /* QEMU reads and writes a vCPU's registers in that vCPU's thread. */
-static _Thread_local bool has_copy;
+static thread_local bool has_copy;
 static int copies_count;
 
 void record_vcpu_copy(bool is_copied) {
@@ -37,7 +37,8 @@ static void refresh_vcpu(void *vcpu, void *context) {
   struct refresh *refresh = context;
   bool is_stale = has_copy;
   cpu_synchronize_state(vcpu); /* Spares the save a second visit to a vCPU without a copy. */
-  if (is_stale && (kvm_arch_put_registers(vcpu, KVM_PUT_RUNTIME_STATE, NULL) != 0 || kvm_arch_get_registers(vcpu, NULL) != 0)) {
+  if (is_stale
+      && (kvm_arch_put_registers(vcpu, KVM_PUT_RUNTIME_STATE, nullptr) != 0 || kvm_arch_get_registers(vcpu, nullptr) != 0)) {
     fputs("twinrun: KVM refused access to a vCPU's registers: check the host's kernel log\n", stderr);
     record_vcpu_copy(true); /* QEMU would use its old copy for the next checkpoint too. */
     refresh->has_failed = true;
@@ -51,13 +52,13 @@ static const char *find_missing_symbol(void) {
          : !cpu_synchronize_state  ? "cpu_synchronize_state"
          : !kvm_arch_put_registers ? "kvm_arch_put_registers"
          : !kvm_arch_get_registers ? "kvm_arch_get_registers"
-                                   : NULL;
+                                   : nullptr;
 }
 
 bool refresh_vcpu_states(void) {
   struct refresh refresh = { .stale_count = __atomic_load_n(&copies_count, __ATOMIC_SEQ_CST) };
   const char *missing = find_missing_symbol();
-  if (refresh.stale_count > 0 && missing != NULL) {
+  if (refresh.stale_count > 0 && missing != nullptr) {
     fprintf(stderr,
             "twinrun: QEMU does not export %s, so a vCPU's registers are outdated: use a QEMU that was built with modules\n",
             missing);
@@ -65,7 +66,7 @@ bool refresh_vcpu_states(void) {
   }
   for (int index = 0; refresh.stale_count > 0 && index < VCPUS_MAX; index++) {
     void *vcpu = qemu_get_cpu(index); /* Hot-plugging can leave gaps. */
-    if (vcpu != NULL) {
+    if (vcpu != nullptr) {
       run_on_cpu(vcpu, refresh_vcpu, &refresh);
     }
   }

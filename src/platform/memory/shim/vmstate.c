@@ -33,7 +33,7 @@ static int select_qemu(struct dl_phdr_info *object, size_t size, void *unused) {
 }
 
 bool find_qemu_program(void) {
-  return dl_iterate_phdr(select_qemu, NULL) != 0;
+  return dl_iterate_phdr(select_qemu, nullptr) != 0;
 }
 
 enum cause find_and_replace(const char *name, enum cause (*replace)(void **found, void *context), void *context) {
@@ -134,10 +134,10 @@ void write_field(struct qemu_field *target, struct field field) {
 size_t count_fields(const void *fields) {
   for (size_t count = 0; count <= FIELDS_MAX && is_structure(locate_field(fields, count), measure_fields(1)); count++) {
     struct field field = read_field(fields, count);
-    if (field.name == NULL) {
+    if (field.name == nullptr) {
       return count;
     }
-    if (!is_readable(field.name, 1) || field.exists != NULL || field.offset >= DEVICE_BYTES_MAX || field.size > ITEM_BYTES_MAX) {
+    if (!is_readable(field.name, 1) || field.exists != nullptr || field.offset >= DEVICE_BYTES_MAX || field.size > ITEM_BYTES_MAX) {
       break;
     }
   }
@@ -154,7 +154,8 @@ static size_t measure_number(const struct field_type *type) {
 
 size_t measure_plain(const struct field *field) {
   int count = count_items(field);
-  bool is_plain = field->type != NULL && (field->type == &vmstate_info_unused_buffer || field->size == measure_number(field->type))
+  bool is_plain = field->type != nullptr
+                  && (field->type == &vmstate_info_unused_buffer || field->size == measure_number(field->type))
                   && !(field->flags & ~(VMS_SINGLE | VMS_ARRAY | VMS_BUFFER));
   return is_plain && count > 0 && field->size <= ITEM_BYTES_MAX ? field->size * (size_t)count : 0;
 }

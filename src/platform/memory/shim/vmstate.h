@@ -31,10 +31,9 @@ struct field_type {
   void *reserved[4];
 };
 
-extern const struct field_type vmstate_info_bool QEMU_SYMBOL, vmstate_info_uint8 QEMU_SYMBOL, vmstate_info_uint16 QEMU_SYMBOL,
-  vmstate_info_uint32 QEMU_SYMBOL, vmstate_info_uint64 QEMU_SYMBOL, vmstate_info_unused_buffer QEMU_SYMBOL,
-  vmstate_info_buffer QEMU_SYMBOL;
-extern void qemu_put_buffer(void *file, const uint8_t *from, size_t bytes) QEMU_SYMBOL;
+QEMU_SYMBOL extern const struct field_type vmstate_info_bool, vmstate_info_uint8, vmstate_info_uint16, vmstate_info_uint32,
+  vmstate_info_uint64, vmstate_info_unused_buffer, vmstate_info_buffer;
+QEMU_SYMBOL extern void qemu_put_buffer(void *file, const uint8_t *from, size_t bytes);
 
 static inline int count_items(const struct field *field) {
   return field->flags & VMS_ARRAY ? field->count : 1;
@@ -84,7 +83,7 @@ bool saves_same_bytes(void **description, int fields_word, const void *stock, co
 
 /* ---- the shortcuts ---- */
 
-/* Returns a description that has only fields, and its `fields_word`. NULL if no array has the selected layout. */
+/* Returns a description that has only fields, and its `fields_word`. nullptr if no array has the selected layout. */
 void **patch_virtio_queues(int *fields_word);
 void patch_chipset(void **recognized, int fields_word);
 /* Does nothing unless the field is plain. It must be writable, and is never freed. */

@@ -18,17 +18,17 @@ enum { RECORD_MAGIC = 0x574331 /* "WC1" */, DISKS_MAX = CACHE_RECORD_WORDS - 1 }
 enum { VIRTIO_BLK_UNUSED_OFFSET = 33 };
 
 typedef void setter(void *object, const char *value, void **error);
-extern void *object_get_root(void) QEMU_SYMBOL;
-extern void *object_property_add_str(void *object, const char *name, void *get, setter *set) QEMU_SYMBOL;
-extern void *object_dynamic_cast(void *object, const char *type) QEMU_SYMBOL;
-extern void *blk_all_next(void *backend) QEMU_SYMBOL;
-extern void *blk_by_qdev_id(const char *id, void **error) QEMU_SYMBOL;
-extern void *blk_get_attached_dev(void *backend) QEMU_SYMBOL;
-extern char *blk_get_attached_dev_id(void *backend) QEMU_SYMBOL;
-extern bool blk_enable_write_cache(void *backend) QEMU_SYMBOL;
-extern void blk_set_enable_write_cache(void *backend, bool is_on) QEMU_SYMBOL;
-extern void virtio_config_writeb(void *device, uint32_t offset, uint32_t value) QEMU_SYMBOL;
-extern void g_free(void *memory) QEMU_SYMBOL;
+QEMU_SYMBOL extern void *object_get_root(void);
+QEMU_SYMBOL extern void *object_property_add_str(void *object, const char *name, void *get, setter *set);
+QEMU_SYMBOL extern void *object_dynamic_cast(void *object, const char *type);
+QEMU_SYMBOL extern void *blk_all_next(void *backend);
+QEMU_SYMBOL extern void *blk_by_qdev_id(const char *id, void **error);
+QEMU_SYMBOL extern void *blk_get_attached_dev(void *backend);
+QEMU_SYMBOL extern char *blk_get_attached_dev_id(void *backend);
+QEMU_SYMBOL extern bool blk_enable_write_cache(void *backend);
+QEMU_SYMBOL extern void blk_set_enable_write_cache(void *backend, bool is_on);
+QEMU_SYMBOL extern void virtio_config_writeb(void *device, uint32_t offset, uint32_t value);
+QEMU_SYMBOL extern void g_free(void *memory);
 
 static bool has_symbols;
 
@@ -50,8 +50,8 @@ void publish_write_caches(void) {
     return;
   }
   uint32_t record[CACHE_RECORD_WORDS] = { 0 }, count = 0;
-  for (void *backend = blk_all_next(NULL); backend != NULL && count <= DISKS_MAX; backend = blk_all_next(backend)) {
-    if (!blk_enable_write_cache(backend) && blk_get_attached_dev(backend) != NULL && ++count <= DISKS_MAX) {
+  for (void *backend = blk_all_next(nullptr); backend != nullptr && count <= DISKS_MAX; backend = blk_all_next(backend)) {
+    if (!blk_enable_write_cache(backend) && blk_get_attached_dev(backend) != nullptr && ++count <= DISKS_MAX) {
       record[DISKS_MAX - count] = htobe32(hash_device_name(backend));
     }
   }
@@ -63,7 +63,7 @@ void publish_write_caches(void) {
 size_t find_cache_record_space(const uint8_t *state, size_t bytes) {
   static const uint8_t unused[sizeof shared->cache_record];
   const uint8_t *at = state + (bytes < RECORD_END ? 0 : bytes - RECORD_END + 1);
-  while ((at = memrchr(state, SECTION[0], (size_t)(at - state))) != NULL) {
+  while ((at = memrchr(state, SECTION[0], (size_t)(at - state))) != nullptr) {
     if (memcmp(at, SECTION, SECTION_BYTES) == 0) {
       const uint8_t *space = at + RECORD_END - sizeof unused;
       return memcmp(space, unused, sizeof unused) == 0 ? (size_t)(space - state) : 0;
@@ -76,7 +76,7 @@ size_t find_cache_record_space(const uint8_t *state, size_t bytes) {
 
 static void set_cache(const char *device, bool is_on, void **error) {
   void *backend = blk_by_qdev_id(device, error);
-  if (backend != NULL) {
+  if (backend != nullptr) {
     blk_set_enable_write_cache(backend, is_on);
   }
 }
@@ -95,12 +95,12 @@ static void turn_off(void *root, const char *device, void **error) {
 static void apply_virtio_config(void *root, const char *device, void **error) {
   (void)root;
   void *backend = blk_by_qdev_id(device, error);
-  if (backend == NULL) {
+  if (backend == nullptr) {
     return;
   }
   blk_set_enable_write_cache(backend, false);
   void *disk = object_dynamic_cast(blk_get_attached_dev(backend), "virtio-blk-device");
-  if (disk != NULL) {
+  if (disk != nullptr) {
     virtio_config_writeb(disk, VIRTIO_BLK_UNUSED_OFFSET, 0);
   }
 }
@@ -110,8 +110,8 @@ void init_write_caches(void) {
                 && blk_get_attached_dev && blk_get_attached_dev_id && blk_enable_write_cache && blk_set_enable_write_cache
                 && virtio_config_writeb && g_free;
   if (has_symbols) {
-    object_property_add_str(object_get_root(), "twinrun-write-cache-on", NULL, turn_on);
-    object_property_add_str(object_get_root(), "twinrun-write-cache-off", NULL, turn_off);
-    object_property_add_str(object_get_root(), "twinrun-write-cache-virtio", NULL, apply_virtio_config);
+    object_property_add_str(object_get_root(), "twinrun-write-cache-on", nullptr, turn_on);
+    object_property_add_str(object_get_root(), "twinrun-write-cache-off", nullptr, turn_off);
+    object_property_add_str(object_get_root(), "twinrun-write-cache-virtio", nullptr, apply_virtio_config);
   }
 }

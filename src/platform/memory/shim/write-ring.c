@@ -41,12 +41,12 @@ struct record {
   uint32_t bytes;
   uint64_t offset;
 };
-struct nbd_request {
+struct [[gnu::packed]] nbd_request {
   uint32_t magic;
   uint16_t flags, type;
   uint64_t cookie, offset;
   uint32_t bytes;
-} __attribute__((packed));
+};
 struct nbd_reply {
   uint32_t magic, error;
   uint64_t cookie;
@@ -69,9 +69,9 @@ struct ring {
   struct {
     uint64_t device, inode; /* The inode of a block device is 0. */
   } images[DISKS];          /* 1024 */
-  uint8_t data[DATA_BYTES] __attribute__((aligned(4096)));
+  alignas(4096) uint8_t data[DATA_BYTES];
 };
-_Static_assert(offsetof(struct ring, images) == 1024 && offsetof(struct ring, data) == 4096, "layout is shared with write-ring.ts");
+static_assert(offsetof(struct ring, images) == 1024 && offsetof(struct ring, data) == 4096, "layout is shared with write-ring.ts");
 
 static struct ring *ring;
 /* Protects the ring's head and the links. Flushes and some writes to an image run on QEMU's worker threads. */
@@ -115,22 +115,22 @@ static bool has_reached(uint32_t position, uint32_t target) {
 
 void init_write_ring(void) {
   int wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK), fd;
-  ring = wake_fd < 0 ? NULL : map_shared_memory("twinrun-writes", sizeof *ring, &fd);
-  if (ring != NULL) {
+  ring = wake_fd < 0 ? nullptr : map_shared_memory("twinrun-writes", sizeof *ring, &fd);
+  if (ring != nullptr) {
     ring->wake_fd = (uint32_t)wake_fd;
   }
 }
 
 bool has_write_ring(void) {
-  return ring != NULL;
+  return ring != nullptr;
 }
 
 bool are_writes_confirmed(void) {
-  return ring == NULL || has_reached(LOAD(ring->confirmed), LOAD(ring->completed_head));
+  return ring == nullptr || has_reached(LOAD(ring->confirmed), LOAD(ring->completed_head));
 }
 
 void mark_write_ring(void) {
-  if (ring != NULL) {
+  if (ring != nullptr) {
     STORE(ring->paused_head, LOAD(ring->head));
   }
 }
@@ -193,7 +193,7 @@ static struct link *find_link(int fd) {
       return link;
     }
   }
-  return NULL;
+  return nullptr;
 }
 
 /* The offer is the content of an NBD_REP_INFO of an unknown type, which QEMU reads at once and ignores. */
@@ -266,7 +266,7 @@ static ssize_t take_message(struct link *link, const struct msghdr *message) {
 
 bool send_to_mirror(int fd, const struct msghdr *message, int flags, ssize_t *result) {
   struct link *link = find_link(fd);
-  if (link == NULL) {
+  if (link == nullptr) {
     return false;
   }
   *result = 0;
@@ -288,7 +288,7 @@ bool send_to_mirror(int fd, const struct msghdr *message, int flags, ssize_t *re
 /* QEMU waits for the socket only while a reply is due there, and reads the ring's replies when that one wakes it. */
 size_t reply_from_ring(int fd, struct msghdr *message) {
   struct link *link = find_link(fd);
-  if (link == NULL || link->reply_bytes_read == link->reply_bytes_queued || message->msg_iovlen == 0
+  if (link == nullptr || link->reply_bytes_read == link->reply_bytes_queued || message->msg_iovlen == 0
       || link->socket_reply_bytes_unread % sizeof(struct nbd_reply) != 0) {
     return 0;
   }
@@ -306,24 +306,24 @@ size_t reply_from_ring(int fd, struct msghdr *message) {
 void record_mirror_input(int fd, const struct msghdr *message, size_t bytes) {
   struct link *link = find_link(fd);
   /* The rest of the handshake arrives while no reply is due. */
-  if (link != NULL && bytes <= link->socket_reply_bytes_unread) {
+  if (link != nullptr && bytes <= link->socket_reply_bytes_unread) {
     lock_ring();
     link->socket_reply_bytes_unread -= bytes;
     link->has_used_socket = true;
     unlock_ring();
-  } else if (ring != NULL && bytes == TOKEN_BYTES + 1 && message->msg_iov->iov_len == bytes) {
+  } else if (ring != nullptr && bytes == TOKEN_BYTES + 1 && message->msg_iov->iov_len == bytes) {
     accept_offer(fd, message->msg_iov->iov_base);
   }
 }
 
 /* QEMU corks and uncorks the socket for each write, which a Unix socket does not even support. */
 int setsockopt(int fd, int level, int name, const void *value, socklen_t bytes) {
-  return level != SOL_SOCKET && find_link(fd) != NULL ? 0 : (int)syscall(SYS_setsockopt, fd, level, name, value, bytes);
+  return level != SOL_SOCKET && find_link(fd) != nullptr ? 0 : (int)syscall(SYS_setsockopt, fd, level, name, value, bytes);
 }
 
 int close(int fd) {
   struct link *link = find_link(fd);
-  if (link != NULL) {
+  if (link != nullptr) {
     lock_ring();
     cancel_reservation(link);
     STORE(link->fd, 0);
@@ -351,7 +351,7 @@ void record_image_write(int fd, off_t offset, size_t bytes) {
 static struct link *find_image_link(int fd) {
   struct stat file;
   if (LOAD(links_count) == 0 || syscall(SYS_fstat, fd, &file) != 0) {
-    return NULL;
+    return nullptr;
   }
   uint64_t device = S_ISBLK(file.st_mode) ? file.st_rdev : file.st_dev, inode = S_ISBLK(file.st_mode) ? 0 : file.st_ino;
   for (uint32_t disk = 0; disk < LOAD(links_count); disk++) {
@@ -359,7 +359,7 @@ static struct link *find_image_link(int fd) {
       return &links[disk];
     }
   }
-  return NULL;
+  return nullptr;
 }
 
 /* Not has_reached, because an idle disk's position may be any number of bytes behind. */
@@ -391,7 +391,7 @@ static void gather_writes(const struct link *link, uint32_t seen_count) {
       return;
     }
     seen_count = count;
-    nanosleep(&(struct timespec){ .tv_nsec = GATHER_NS }, NULL);
+    nanosleep(&(struct timespec){ .tv_nsec = GATHER_NS }, nullptr);
   }
 }
 
@@ -411,7 +411,7 @@ static void publish_flush(struct link *link) {
  */
 int fdatasync(int fd) {
   struct link *link = find_image_link(fd);
-  if (link == NULL) {
+  if (link == nullptr) {
     return (int)syscall(SYS_fdatasync, fd);
   }
   lock_ring();

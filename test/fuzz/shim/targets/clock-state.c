@@ -34,7 +34,7 @@ static void restore_msrs(void) {
 }
 
 bool fuzz(void) {
-  start_shim((char *[]){ NULL });
+  start_shim((char *[]){ nullptr });
   shared->clock = CLOCK_COMPENSATED;
   for (int word = 0; word < STATE_WORDS; word++) {
     timers_state[word] = (int64_t)draw_unusual(0, 2);
@@ -48,7 +48,7 @@ bool fuzz(void) {
     const int64_t *before = copy_bytes(timers_state, sizeof timers_state).iov_base;
     shared->state_taken_at = draw_unusual(HOST_NS - draw(1000000000), 2);
     restore_msrs();
-    on_state_change(NULL, true, 0);
+    on_state_change(nullptr, true, 0);
     for (uint32_t word = 0; word < STATE_WORDS; word++) {
       int64_t rate = shared->clock != CLOCK_COMPENSATED ? 0 : word == time_word ? 1 : word == tick_word ? 2 : 0;
       CHECK(timers_state[word] >= before[word] && timers_state[word] <= before[word] + rate * COMPENSATION_NS_MAX);
@@ -58,7 +58,7 @@ bool fuzz(void) {
 }
 #else
 bool fuzz(void) {
-  start_shim((char *[]){ NULL });
+  start_shim((char *[]){ nullptr });
   init_clock_compensation();
   return shared->clock == CLOCK_UNCOMPENSATED;
 }

@@ -55,7 +55,7 @@ int qemu_save_device_state(void *file, void **error) {
     cpu_synchronize_all_states();
   }
   int result = write_sections(file, faulty == CHECKPOINTS || is_patched[faulty]);
-  if (result != 0 && error != NULL) {
+  if (result != 0 && error != nullptr) {
     *error = "QEMU 11.1 leaves the message to its caller";
   }
   return result;
@@ -89,11 +89,11 @@ static void check_registers(int fd) {
 }
 
 bool fuzz(void) {
-  start_shim((char *[]){ NULL });
+  start_shim((char *[]){ nullptr });
   speedups = SPEEDUPS_ALL;
   for (size_t i = 0; i < COUNT(tested_shortcuts); i++) {
     enum shortcut shortcut = tested_shortcuts[i];
-    CHECK(enable_shortcut(shortcut, NULL) && add_patch(shortcut, &is_patched[shortcut], &(bool){ true }, 1) == CAUSE_NONE);
+    CHECK(enable_shortcut(shortcut, nullptr) && add_patch(shortcut, &is_patched[shortcut], &(bool){ true }, 1) == CAUSE_NONE);
   }
   draw_sections();
   fault = draw(FAULTS);

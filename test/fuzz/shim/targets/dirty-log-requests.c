@@ -24,7 +24,7 @@ void *memory_region_from_host(void *address, uint64_t *offset) {
       return region;
     }
   }
-  return NULL;
+  return nullptr;
 }
 void *qemu_ram_block_from_host(void *address, bool round_offset, uint64_t *offset) {
   return memory_region_from_host(address, offset);
@@ -53,7 +53,7 @@ void g_free(void *memory) {
 static bool request_command(uint32_t command) {
   header->command = command;
   header->requests++;
-  on_request(NULL);
+  on_request(nullptr);
   CHECK(header->responses == header->requests);
   return header->status == STATUS_OK;
 }

@@ -11,7 +11,7 @@ static struct {
 static struct ram guest_ram;
 
 /* A mutex, the block used last, the first block, and three logs. */
-void *ram_list[12] = { [6] = &guest_ram, &guest_ram, NULL, NULL, &qemu_log };
+void *ram_list[12] = { [6] = &guest_ram, &guest_ram, nullptr, nullptr, &qemu_log };
 unsigned global_dirty_tracking = GLOBAL_DIRTY_LIMIT;
 
 static uint64_t *locate_page(uint64_t page) {
@@ -62,7 +62,7 @@ static void start_tracking(void) {
   header->blocks_count = 1;
   header->blocks[0] = (struct block){ .address = ADDRESS, .pages = (uint32_t)guest_ram.pages };
   speedups = SPEEDUPS_ALL;
-  CHECK(enable_shortcut(GLOBAL_SYNC, NULL));
+  CHECK(enable_shortcut(GLOBAL_SYNC, nullptr));
   CHECK(ftruncate(memfd, SEGMENT_PAGES) == 0 && allocate_buffers() && open_log_view());
   is_logging = has_view = true;
 }

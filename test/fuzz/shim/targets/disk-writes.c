@@ -35,7 +35,7 @@ static void check_mark(const struct slot *slot, int log, uint64_t offset) {
 }
 
 bool fuzz(void) {
-  start_shim((char *[]){ "qemu", NULL });
+  start_shim((char *[]){ "qemu", nullptr });
   uint32_t index = draw(SLOTS);
   activity->slot_count = (uint32_t)draw_unusual(index + 1, 4);
   struct slot *slot = &activity->slots[index];
@@ -44,7 +44,7 @@ bool fuzz(void) {
   for (int step = 0; step < 40; step++) {
     slot->generation += draw(4) == 0;
     uint64_t offset = draw_unusual(512ull * draw(1 << 27), 4), bytes = draw_unusual(draw(8 << 20), 8);
-    struct iovec parts[] = { { NULL, bytes / 2 }, { NULL, bytes - bytes / 2 } };
+    struct iovec parts[] = { { nullptr, bytes / 2 }, { nullptr, bytes - bytes / 2 } };
     bool is_vector = draw(2);
     struct iocb request = {
       .aio_lio_opcode = is_vector ? IOCB_CMD_PWRITEV : IOCB_CMD_PWRITE,

@@ -36,7 +36,7 @@ static bool offer_ring(int qemu, int engine, int image) {
   offer[TOKEN_BYTES] = disk;
   CHECK(write(engine, offer, sizeof offer) == sizeof offer);
   CHECK(receive_as_qemu(qemu, draw_bytes(sizeof offer)) == sizeof offer);
-  CHECK((find_link(qemu) != NULL) == (disk < DISKS));
+  CHECK((find_link(qemu) != nullptr) == (disk < DISKS));
   return disk < DISKS;
 }
 
@@ -65,7 +65,7 @@ static bool send_write(int qemu, int engine, uint64_t cookie) {
 }
 
 bool fuzz(void) {
-  start_shim((char *[]){ "qemu", NULL });
+  start_shim((char *[]){ "qemu", nullptr });
   int sockets[2], image = memfd_create("image", 0);
   CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, sockets) == 0);
   /* Near the end of the data and of the counters. */
@@ -86,6 +86,6 @@ bool fuzz(void) {
   /* Anything else on that socket is refused or passed on. */
   struct iovec garbage = draw_bytes(1 + draw(64));
   sendmsg(sockets[0], &(struct msghdr){ .msg_iov = &garbage, .msg_iovlen = 1 }, 0);
-  CHECK(close(sockets[0]) == 0 && find_link(sockets[0]) == NULL && reserved_bytes == 0);
+  CHECK(close(sockets[0]) == 0 && find_link(sockets[0]) == nullptr && reserved_bytes == 0);
   return has_used_ring;
 }

@@ -20,7 +20,7 @@ static void release_packet(int tap, struct iovec expected) {
 bool fuzz(void) {
   setenv("TWINRUN_RING_BYTES", "4096", 1);
   setenv("TWINRUN_OUTPUT", "held", 1);
-  start_shim((char *[]){ NULL });
+  start_shim((char *[]){ nullptr });
   /* The gate only looks at the device number. Nothing can be sent through this descriptor. */
   int tap = open("/dev/net/tun", O_PATH);
   CHECK(tap >= 0);

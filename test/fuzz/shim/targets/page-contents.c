@@ -17,7 +17,7 @@ static uint32_t apply(const struct page_sort *sort, uint8_t *standby) {
       deltas_count--;
     }
   }
-  from = sort->changes != NULL ? sort->changes : from;
+  from = sort->changes != nullptr ? sort->changes : from;
   for (size_t bit = 0; bit < 64 * sort->count; bit++) {
     if (!table.is_full[bit / 64] && (table.masks[bit / 32] >> bit % 32 & 1)) {
       memcpy(standby + table.pages[bit / 64] * PAGE_BYTES + bit % 64 * BLOCK_BYTES, from, BLOCK_BYTES);
@@ -43,7 +43,7 @@ bool fuzz(void) {
       addresses[sort.count++] = guest + page * PAGE_BYTES;
     }
     sort.full = malloc(sort.count * PAGE_BYTES);
-    sort.changes = draw(2) ? NULL : malloc(sort.count * PAGE_BYTES);
+    sort.changes = draw(2) ? nullptr : malloc(sort.count * PAGE_BYTES);
     sort_pages(&sort);
     deltas_count += apply(&sort, standby);
     CHECK(memcmp(guest, standby, pages * PAGE_BYTES) == 0);

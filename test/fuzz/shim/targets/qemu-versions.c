@@ -8,10 +8,10 @@ struct version_info *qmp_query_version(void **error) {
   static struct version_info info = { &drawn };
   return &info;
 }
-extern void absent_function(void) QEMU_SYMBOL;
+QEMU_SYMBOL extern void absent_function(void);
 
 bool fuzz(void) {
-  start_shim((char *[]){ NULL });
+  start_shim((char *[]){ nullptr });
   drawn = (struct version){ TESTED_MAJOR - 1 + (int)draw(3), draw(4), draw(4) ? draw(20) : 50 + draw(50) };
   speedups = draw(3);
   bool is_tested = drawn.major * 10000 + drawn.minor * 100 + drawn.micro < TESTED_MAJOR * 10000 + TESTED_MINOR * 100 + 50;

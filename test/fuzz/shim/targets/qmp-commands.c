@@ -8,7 +8,7 @@ enum channel { MONITOR, AGENT, DISK, CHANNELS };
 static void name_as_agent(int fd) {
   char directory[] = "/dev/shm/twinrun-fuzz-XXXXXX";
   struct sockaddr_un address = { .sun_family = AF_UNIX };
-  CHECK(mkdtemp(directory) != NULL);
+  CHECK(mkdtemp(directory) != nullptr);
   snprintf(address.sun_path, sizeof address.sun_path, "%s/org.qemu.guest_agent.0", directory);
   CHECK(bind(fd, (struct sockaddr *)&address, sizeof address) == 0 && unlink(address.sun_path) == 0 && rmdir(directory) == 0);
 }
@@ -53,7 +53,7 @@ bool fuzz(void) {
     "{\"execute\":\"block_resize\",\"arguments\":{\"node-name\":\"disk\",\"size\":1048576},\"id\":\"libvirt-14\"}\r\n",
     "{\"execute\":\"guest-shutdown\",\"arguments\":{\"mode\":\"powerdown\"}}\n",
   };
-  start_shim((char *[]){ draw(2) ? "-incoming" : "-S", NULL });
+  start_shim((char *[]){ draw(2) ? "-incoming" : "-S", nullptr });
   int fds[CHANNELS][2];
   for (int channel = 0; channel < CHANNELS; channel++) {
     CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, fds[channel]) == 0);

@@ -10,7 +10,7 @@ static struct monitor {
 } monitors[12];
 
 static bool contains(struct iovec line, const char *text) {
-  return memmem(line.iov_base, line.iov_len, text, strlen(text)) != NULL;
+  return memmem(line.iov_base, line.iov_len, text, strlen(text)) != nullptr;
 }
 
 static bool begins_with(struct iovec line, const char *text) {
@@ -38,7 +38,7 @@ static void send_line(struct monitor *monitor, struct iovec line) {
 
 bool fuzz(void) {
   static const char *const others[] = { EVENT("RESUME"), EVENT("RESET"), "{\"return\": {}}\r\n", "{\"QMP\": {}}\r\n" };
-  start_shim((char *[]){ draw(2) ? "-incoming" : "-S", NULL });
+  start_shim((char *[]){ draw(2) ? "-incoming" : "-S", nullptr });
   uint32_t count = 1 + draw(COUNT(monitors));
   for (uint32_t index = 0; index < count; index++) {
     CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, monitors[index].fds) == 0);

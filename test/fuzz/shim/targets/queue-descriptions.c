@@ -10,7 +10,7 @@ const struct field_type vmstate_info_bool = { .name = "bool" }, vmstate_info_uin
 /* Padded, because the shim may read whatever follows them in QEMU's data. */
 static void *device_fields[2 * FIELDS_MAX * FIELD_WORDS_MAX], *queue_fields[2 * FIELDS_MAX * FIELD_WORDS_MAX];
 static void *device_description[DESCRIPTION_WORDS], *queue_description[DESCRIPTION_WORDS];
-static _Alignas(8) char other_data[1024];
+static alignas(8) char other_data[1024];
 
 static uint8_t stream[2 * sizeof zeros];
 static size_t stream_bytes;
@@ -33,13 +33,13 @@ int qemu_fclose(void *file) {
 }
 int vmstate_save_state(void *file, void *description, void *device, void *json, void *error) {
   const void *fields = ((void **)description)[FIELDS_WORD];
-  for (size_t number = 0; read_field(fields, number).name != NULL; number++) {
+  for (size_t number = 0; read_field(fields, number).name != nullptr; number++) {
     const struct field decoded = read_field(fields, number), *field = &decoded;
     uint8_t *at = find_queues(field, device);
     for (int index = 0; index < count_items(field); index++, at += field->size) {
       if (field->flags & VMS_STRUCT) {
-        vmstate_save_state(file, field->description, at, NULL, NULL);
-      } else if (field->type->save != NULL) {
+        vmstate_save_state(file, field->description, at, nullptr, nullptr);
+      } else if (field->type->save != nullptr) {
         field->type->save(file, at, field->size, locate_field(fields, number));
       } else {
         for (size_t left = field->size; left > 0; left--) {
@@ -63,14 +63,14 @@ static struct field mutate_field(struct field field) {
   field.flags = (int)draw_unusual(field.flags, 8);
   field.type = draw_pointer(&vmstate_info_uint32);
   field.description = draw_pointer(queue_description);
-  field.exists = draw_pointer(NULL);
+  field.exists = draw_pointer(nullptr);
   return field;
 }
 
 static void draw_descriptions(void) {
   for (int word = 1; word < DESCRIPTION_WORDS; word++) {
-    device_description[word] = draw_pointer(word == FIELDS_WORD ? (void *)device_fields : word == 1 ? other_data : NULL);
-    queue_description[word] = draw_pointer(word == FIELDS_WORD ? queue_fields : NULL);
+    device_description[word] = draw_pointer(word == FIELDS_WORD ? (void *)device_fields : word == 1 ? other_data : nullptr);
+    queue_description[word] = draw_pointer(word == FIELDS_WORD ? queue_fields : nullptr);
   }
   memset(device_fields, 0, sizeof device_fields);
   uint32_t plain = draw(draw(2) ? 2 : FIELDS_MAX + 2);

@@ -55,7 +55,7 @@ static void apply_delta(uint8_t *standby, size_t bytes) {
 
 bool fuzz(void) {
   static uint8_t standby[STATE_BYTES_MAX];
-  capture = mmap(NULL, sizeof *capture, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  capture = mmap(nullptr, sizeof *capture, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   size_t usual_count = draw(10) ? 1 + draw(12) : SECTIONS_MAX - 1;
   for (size_t at = 0; at <= usual_count; at++) {
     draw_section(&sections[at]);

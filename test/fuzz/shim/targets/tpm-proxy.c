@@ -16,7 +16,7 @@ void *qemu_find_tpm_be(const char *id) {
 void tpm_backend_finish_sync(void *backend) {}
 
 static void pass_data_socket(void) {
-  _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = { 0 };
+  alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = { 0 };
   struct iovec request = mutate(&(uint32_t){ htobe32(CMD_SET_DATAFD) }, 4);
   struct msghdr message = { .msg_iov = &request, .msg_iovlen = 1, .msg_control = space, .msg_controllen = sizeof space };
   struct cmsghdr *rights = CMSG_FIRSTHDR(&message);
@@ -69,7 +69,7 @@ static void send_mutated_control(void) {
 }
 
 bool fuzz(void) {
-  start_shim((char *[]){ NULL });
+  start_shim((char *[]){ nullptr });
   speedups = draw(4) != 0 ? SPEEDUPS_ALL : SPEEDUPS_OFF;
   CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, control) == 0 && socketpair(AF_UNIX, SOCK_STREAM, 0, data) == 0);
   while (!shared->has_tpm) {

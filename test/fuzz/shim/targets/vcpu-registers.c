@@ -19,7 +19,7 @@ static struct {
 static bool is_put_refused, is_get_refused;
 
 void *qemu_get_cpu(int index) {
-  return index == 0 ? &vcpu : NULL;
+  return index == 0 ? &vcpu : nullptr;
 }
 
 void run_on_cpu(void *target, void (*run)(void *vcpu, void *context), void *context) {
@@ -64,8 +64,8 @@ static bool save_vcpu(void) {
 }
 
 bool fuzz(void) {
-  start_shim((char *[]){ NULL });
-  get_registers = draw(4) ? read_from_kvm : NULL;
+  start_shim((char *[]){ nullptr });
+  get_registers = draw(4) ? read_from_kvm : nullptr;
   char log[4096] = "";
   qemu_log = fmemopen(log, sizeof log - 1, "w");
   bool has_refreshed = false;
@@ -79,7 +79,7 @@ bool fuzz(void) {
     bool is_stale = vcpu.has_copy, is_saved = save_vcpu();
     fflush(qemu_log);
     CHECK(is_saved == !(is_stale && (!get_registers || is_put_refused || is_get_refused)));
-    CHECK(is_saved || strstr(log, get_registers ? "KVM" : "get_registers") != NULL);
+    CHECK(is_saved || strstr(log, get_registers ? "KVM" : "get_registers") != nullptr);
     has_refreshed |= is_stale && is_saved;
   }
   return has_refreshed;
