@@ -84,7 +84,7 @@ async function openCheckpoints({ pid, qmp, directory }: GuestQemu): Promise<() =
   };
 }
 
-/** The state of an earlier release, which has no record. */
+/** A state without a record, as an earlier release may have stored it. */
 async function saveUnrecorded({ qmp, directory }: GuestQemu): Promise<Buffer> {
   const checkpointer = await Checkpointer.open(qmp, join(directory, "fifo"));
   const state = allocateState();

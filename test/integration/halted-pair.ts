@@ -1,6 +1,6 @@
 /** Two hosts with volatile caches and a VM without an OS, whose second disk the tests write through its device. */
 import { randomBytes } from "node:crypto";
-import { readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
@@ -8,7 +8,7 @@ import { createCluster } from "../lab/cluster.ts";
 import { withLab } from "../lab/hosts.ts";
 import { type PairHost, pairHosts, placeGuest } from "../lab/placement.ts";
 import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "./guest-scenario.ts";
-import { buildEarlierRelease, installOnHosts } from "./installed-release.ts";
+import { buildEarlierRelease, installOnHosts, sourceTreeOf } from "./installed-release.ts";
 
 export const MIB = 2 ** 20;
 /** The image from which the VM's second disk was created. */
@@ -30,17 +30,25 @@ function createHaltingImage(directory: string) {
   return { kernel, initrd: kernel };
 }
 
+type HostsOptions = {
+  readonly isBlock?: boolean;
+  readonly release?: string;
+  /** Lets the current engine adopt the QEMUs of a release whose own shim it would refuse. */
+  readonly hasCurrentShim?: boolean;
+  readonly durableCommits?: boolean;
+};
+
 export function withHosts(
-  {
-    isBlock = false,
-    release = "",
-    durableCommits = true,
-  }: { isBlock?: boolean; release?: string; durableCommits?: boolean },
+  { isBlock = false, release = "", hasCurrentShim = false, durableCommits = true }: HostsOptions,
   body: (hosts: Scenario) => Promise<void>,
 ): Promise<void> {
   return withLab({ volatileCaches: true }, async (lab) => {
     if (release !== "") {
       buildEarlierRelease(lab, release);
+    }
+    if (hasCurrentShim) {
+      const shim = "build/twinrun-shim.so";
+      copyFileSync(join(sourceTreeOf(lab, "current"), shim), join(sourceTreeOf(lab, "earlier"), shim));
     }
     const sourceTree = installOnHosts(lab, release === "" ? "current" : "earlier");
     const image = createHaltingImage(lab.diskDirectory("q"));

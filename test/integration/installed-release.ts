@@ -1,9 +1,14 @@
 /** The programs of the lab's hosts, which a test upgrades and rolls back. */
 import { rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
+import { listEarlierReleases } from "../../config/release/tags.ts";
+import { present } from "../../src/lib/assert.ts";
 import { buildSourceTree } from "../e2e/releases.ts";
 import type { Lab } from "../lab/hosts.ts";
 import { checkout } from "../runner/shard.ts";
+
+/** The only release that this one replicates with, and can be rolled back to. */
+export const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").name;
 
 export type InstalledRelease = "current" | "earlier";
 

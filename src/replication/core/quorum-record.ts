@@ -54,7 +54,7 @@ const overrideFields = {
   who: aNameOf(253),
   why: aNameOf(1024),
   at: aNameOf(64),
-  /** The selected replica's generation (generation.ts) before the override. Absent if unknown; an older quorum drops it. */
+  /** The selected replica's generation (generation.ts) before the override. Absent if unknown. */
   basis: optional(
     aLenientObject({
       term: aNumber,
@@ -110,8 +110,7 @@ const aChange = aLenientVariant({
   handOver: { epoch: aNumber },
   replacePeer: { peer: aNode },
   /**
-   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. It is not a separate tag because
-   * an older quorum closes the connection on an unknown tag, but only refuses this.
+   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one.
    */
   moveAway: { to: aQuorumName, reserveWith: optional(aNode) },
   /** `record` as it was frozen at the other quorum. */

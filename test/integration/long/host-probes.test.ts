@@ -1,6 +1,6 @@
 /** Host probes between two real hosts: what they detect, what they leave to the timeout, and a peer that has none. */
 import { expect, jest, test } from "@jest/globals";
-import { readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -141,9 +141,12 @@ test("without a witness the probes are off, because a short partition would caus
     );
   }));
 
-test("a peer of 0.4.0 works in both roles, with the timeout alone", () =>
+test("a peer of 0.5.0 that has retained a default without probes works in both roles, with the timeout alone", () =>
   withLab({}, async (lab) => {
-    buildEarlierRelease(lab, "0.4.0");
+    buildEarlierRelease(lab, "0.5.0");
+    const stateDirectory = join(lab.diskDirectory("b"), "state");
+    mkdirSync(stateDirectory, { recursive: true });
+    writeFileSync(join(stateDirectory, "agent-compatibility-version"), "0.4.0\n");
     const image = await provideImage("busybox", () => undefined);
     const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
     const sourceTree = installOnHosts(lab, "current");
@@ -161,7 +164,7 @@ test("a peer of 0.4.0 works in both roles, with the timeout alone", () =>
     installOnHosts(lab, "earlier");
     cluster.startAgent("b");
     await waitUntilOn(scenario, "a");
-    await waitForDetection(scenario, "runs a release before 0.5.0");
+    await waitForDetection(scenario, "the other replica does not use host probes");
     await expectUnnoticed(scenario, async () => {
       expect(await losePower(scenario, "b", "a")).toBe(0);
       await cluster.switchOver("a", guest.name);

@@ -1,30 +1,30 @@
-/** Upgrades and rollbacks with the real engines of earlier releases: what each release wrote reaches the other replica. */
+/** Upgrades and rollbacks with the real engines of the previous release: what each release wrote reaches the other replica. */
 import { readFileSync, realpathSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { join } from "node:path";
 import { expect, test } from "@jest/globals";
-import { listEarlierReleases } from "../../../config/release/tags.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readProcText } from "../../../src/platform/linux/linux-process.ts";
 import type { AvailabilityMode } from "../../../src/replication/core/messages.ts";
 import { waitForShimCheckpoints } from "../../lab/checkpoint-path.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
-import { queryGuest, sendGuestCommand } from "../../lab/guest-commands.ts";
 import { waitForGuest } from "../../lab/guest-health.ts";
 import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
-import { nodeName } from "../../lab/lab-certificates.ts";
 import { compareMemory } from "../../lab/memory-comparison.ts";
 import { otherHost, type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
-import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
+import { waitForActivityLog } from "../../lab/resyncs.ts";
 import { expectUnnoticed, runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
-import { buildEarlierRelease, type InstalledRelease, installOnHosts, sourceTreeOf } from "../installed-release.ts";
+import {
+  buildEarlierRelease,
+  type InstalledRelease,
+  installOnHosts,
+  PREVIOUS_RELEASE,
+  sourceTreeOf,
+} from "../installed-release.ts";
 import { writeNumber } from "../numbered-writes.ts";
 
 const MIB = 2 ** 20;
-const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").name;
-const LAST_WITHOUT_CHANGE_RECORDS = "0.2.0";
 
 /** `install` selects the release of the agents, and of the shims of the QEMUs, that start from then on. */
 type Hosts = Scenario & { readonly install: (release: InstalledRelease) => void };
@@ -32,15 +32,10 @@ type Hosts = Scenario & { readonly install: (release: InstalledRelease) => void 
 const pathOf = ({ guest }: Scenario, host: PairHost, disk: number): string =>
   present(guest.specs[host].disks[disk], "a disk").path;
 
-function withHosts(
-  commit: string,
-  first: InstalledRelease,
-  body: (hosts: Hosts) => Promise<void>,
-  mode: AvailabilityMode = "FaultTolerant",
-): Promise<void> {
+function withHosts(body: (hosts: Hosts) => Promise<void>, mode: AvailabilityMode = "FaultTolerant"): Promise<void> {
   return withLab({}, async (lab) => {
-    buildEarlierRelease(lab, commit);
-    const sourceTree = installOnHosts(lab, first);
+    buildEarlierRelease(lab, PREVIOUS_RELEASE);
+    const sourceTree = installOnHosts(lab, "earlier");
     const image = await provideImage("busybox", () => undefined);
     const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
     const guest = placeGuest(lab, { ...request, options: { secondMonitor: true } }, "a");
@@ -117,18 +112,6 @@ async function waitUntilAlone(hosts: Hosts, release: InstalledRelease, host: Pai
   await expectRelease(hosts, host, release);
 }
 
-async function shutDown({ lab, cluster, guest }: Hosts, hosts: readonly PairHost[]): Promise<void> {
-  await queryGuest(lab, guest, "remember", waitTimeoutMs); // A guest that still boots would miss the command.
-  await sleep(1_000); // Its command service restarts after each connection.
-  await sendGuestCommand(lab, guest, "poweroff");
-  await cluster.waitFor(
-    "the VM is off",
-    ([view]) => hosts.every((host) => view?.sides[host]?.supervision === "ended"),
-    waitTimeoutMs,
-  );
-  await Promise.all(hosts.map((host) => cluster.powerOff(host)));
-}
-
 async function expectEqualDisks(hosts: Hosts, writtenMibs: readonly number[]): Promise<void> {
   await waitUntilOn(hosts, "a");
   for (const disk of [0, 1]) {
@@ -137,11 +120,6 @@ async function expectEqualDisks(hosts: Hosts, writtenMibs: readonly number[]): P
   }
   const standby = readFileSync(pathOf(hosts, "b", 1));
   expect(writtenMibs.map((mib) => standby[mib * MIB])).toEqual(writtenMibs);
-}
-
-async function expectComparedDisks(hosts: Hosts, writtenMibs: readonly number[]): Promise<void> {
-  await expectEqualDisks(hosts, writtenMibs);
-  expect(readResyncs(hosts.lab, "a").at(-1)?.compared).toContain("disk1");
 }
 
 async function rollBackRunningVm(hosts: Hosts): Promise<void> {
@@ -160,24 +138,6 @@ async function rollBackRunningVm(hosts: Hosts): Promise<void> {
   await cluster.agents.a.stop();
   install("current");
   pairHosts.forEach((host) => cluster.startAgent(host));
-}
-
-/** Without a resync the generation stays that of the records, so only the images show that they are stale. */
-async function rollBackStoppedVm(hosts: Hosts): Promise<void> {
-  const { cluster, guest, install } = hosts;
-  await waitForActivityLog(cluster, guest, "a");
-  await shutDown(hosts, pairHosts);
-  const readRecord = (): string =>
-    readFileSync(join(dirname(pathOf(hosts, "a", 0)), `${guest.name}@${nodeName("a")}.changes`), "utf8");
-  const record = readRecord();
-  install("earlier");
-  cluster.powerOn("a");
-  await waitUntilAlone(hosts, "earlier");
-  await write(hosts, 3);
-  await shutDown(hosts, ["a"]);
-  expect(readRecord()).toBe(record);
-  install("current");
-  pairHosts.forEach((host) => cluster.powerOn(host));
 }
 
 /** Upgrades B and then A. In between, each combination of engine and shim is a standby, takes the VM over and replicates it. */
@@ -216,7 +176,7 @@ async function upgradeRunningVm(hosts: Hosts): Promise<void> {
 test(
   "an upgrade from the previous release, failovers between the two and a rollback lose no connection and no write",
   () =>
-    withHosts(PREVIOUS_RELEASE, "earlier", (hosts) =>
+    withHosts((hosts) =>
       expectUnnoticed(hosts, async () => {
         await upgradeRunningVm(hosts);
         await rollBackRunningVm(hosts);
@@ -228,20 +188,6 @@ test(
 
 test(
   "in HighAvailability the engines and shims of both releases replicate in both roles",
-  () => withHosts(PREVIOUS_RELEASE, "earlier", upgradeRunningVm, "HighAvailability"),
-  6 * waitTimeoutMs,
-);
-
-test(
-  "after a rollback to a release without change records and another upgrade, the earlier records are not trusted",
-  () =>
-    withHosts(LAST_WITHOUT_CHANGE_RECORDS, "current", async (hosts) => {
-      await expectUnnoticed(hosts, async () => {
-        await rollBackRunningVm(hosts);
-        await expectComparedDisks(hosts, [1, 2]);
-      });
-      await rollBackStoppedVm(hosts);
-      await expectComparedDisks(hosts, [1, 2, 3]);
-    }),
+  () => withHosts(upgradeRunningVm, "HighAvailability"),
   6 * waitTimeoutMs,
 );

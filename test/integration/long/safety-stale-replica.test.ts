@@ -5,9 +5,9 @@ import { expect, test } from "@jest/globals";
 import { type PairHost, pairHosts } from "../../lab/placement.ts";
 import { forceOwnerOnHost, volumesRetired } from "../../lab/quorum-store.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
-import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
 import { diskOf, hasWrites, IMAGE, powerOff, switchOver, withHosts, write, WRITTEN } from "../halted-pair.ts";
-import { installOnHosts } from "../installed-release.ts";
+import { installOnHosts, PREVIOUS_RELEASE } from "../installed-release.ts";
 
 const TIMEOUT_MS = 3 * waitTimeoutMs;
 
@@ -148,9 +148,9 @@ test(
 );
 
 test(
-  "a standby of 0.4.0 keeps a reverted owner from booting",
+  "a standby of the previous release keeps a reverted owner from booting",
   () =>
-    withHosts({ release: "0.4.0", durableCommits: false }, async (hosts) => {
+    withHosts({ release: PREVIOUS_RELEASE, durableCommits: false }, async (hosts) => {
       const { lab, cluster, guest } = hosts;
       await revertOwner(hosts);
       cluster.powerOn("b");
@@ -216,7 +216,7 @@ test(
 test(
   "a standby that 0.3.0 has left stale is repaired after the upgrade, before a switchover",
   () =>
-    withHosts({ release: "0.3.0" }, async (hosts) => {
+    withHosts({ release: "0.3.0", hasCurrentShim: true }, async (hosts) => {
       const { lab, cluster, guest } = hosts;
       await waitForActivityLog(cluster, guest, "a");
       const snapshot = await lab.storageOf("a").snapshot();
@@ -241,11 +241,6 @@ test(
       });
       expect(await waitForVerification(hosts)).toMatchObject({ differingBytes: WRITTEN.length, leftBytes: 0 });
       await switchOver(hosts, "b", "a");
-      // The BIOS's driver cannot flush, and A's shim cannot set a cache.
-      expect((await runHmp(hosts, "a", "info block")).match(/write(back|through)/g)).toEqual([
-        "writethrough",
-        "writethrough",
-      ]);
       expect(pairHosts.map((host) => hasWrites(hosts, host))).toEqual([true, true]);
     }),
   TIMEOUT_MS,

@@ -35,7 +35,7 @@ test("[pod-sandbox-error] the operator sees attachments, and the latest sandbox 
   try {
     await Promise.all(customResourceDefinitions.map((each) => admin.create(each as KubeObject)));
     const place = ["--namespace", "twinrun", "--create-namespace", "--kubeconfig", plane.kubeconfigPath];
-    expect(runHelm("install", "twinrun", chartPath, ...place, "--set", "quorum.store=lease")).toMatchObject({
+    expect(runHelm("install", "twinrun", chartPath, ...place)).toMatchObject({
       status: 0,
     });
     while (!(await admin.hasResource(cachedKinds.attachment))) {

@@ -119,7 +119,7 @@ beforeAll(async () => {
     },
   });
   const args = [
-    ...[join(root, "src/main/operator.ts"), "--namespace=twinrun", "--guests-namespace=", "--identity=operator"],
+    ...[join(root, "src/main/operator.ts"), "--namespace=twinrun", "--identity=operator"],
     ...["--hook-image=twinrun/hook:test", `--kubeconfig=${await writeKubeconfig("twinrun", "twinrun-operator")}`],
     ...["--health=127.0.0.1:7177", "--metrics=127.0.0.1:7178", "--streams=127.0.0.1:7176"],
   ];

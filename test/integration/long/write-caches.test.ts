@@ -9,7 +9,7 @@ import { waitForGuest } from "../../lab/guest-health.ts";
 import { withLab } from "../../lab/hosts.ts";
 import { placeGuest } from "../../lab/placement.ts";
 import { waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
-import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
+import { buildEarlierRelease, installOnHosts, PREVIOUS_RELEASE } from "../installed-release.ts";
 import { runMigrationScenario } from "../migration-scenario.ts";
 import { expectCachesRetained, turnCachesOff, withCacheHardware } from "../write-caches.ts";
 
@@ -35,11 +35,11 @@ test(
 );
 
 test(
-  "a switchover from a QEMU with the shim of 0.4.0, which saves no cache settings, retains the settings, and so does the next failover",
+  "a switchover from a QEMU with the previous release's shim retains the settings, and so does the next failover",
   () =>
     withCacheHardware((hardware) =>
       withLab({}, async (lab) => {
-        buildEarlierRelease(lab, "0.4.0");
+        buildEarlierRelease(lab, PREVIOUS_RELEASE);
         const sourceTree = installOnHosts(lab, "earlier");
         const guest = placeGuest(lab, { name: "guest", kind: "busybox", index: 0, ...hardware }, "a");
         const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
