@@ -98,7 +98,16 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     };
     const upgrade = ["upgrade", "twinrun", chartPath, "--no-hooks"];
     const readManifest = (): ChartObject[] => parseObjects(helm(["get", "manifest", "twinrun"]));
+    /** With access to the cluster, as Helm has it. Call it before the installation, so that no lookup finds that. */
+    const renderNew = (values: Json): ChartObject[] =>
+      renderChart(values, "--no-hooks", "--dry-run=server", `--kubeconfig=${plane.kubeconfigPath}`);
+    const added = mergeJson(optionalParts, {
+      commonLabels: { team: "infra" },
+      vault: { image: { tag: "own" }, retention: { daily: "5d" }, resources: { limits: { memory: "4Gi" } } },
+      probing: { resources: { limits: { cpu: 2 } } },
+    });
     let tree: string;
+    let expected: readonly ChartObject[];
 
     function install(values: Json): ChartObject[] {
       helm(["install", "twinrun", join(tree, "charts/twinrun")], values);
@@ -120,6 +129,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     beforeAll(() => {
       tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
       extractCommit(release, tree, "charts");
+      expected = renderNew(installed);
     });
 
     afterEach(() => {
@@ -131,23 +141,18 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     });
 
     test("with its own defaults equals a new one after either kind of upgrade, and rolls back", () => {
+      // --reuse-values also passes the defaults that have changed since, as the manual warns.
+      const expectedWithReuse = renderNew({ ...installed, ...added, quorum: { etcd: { image: { tag: "3.6.5-0" } } } });
       const before = install(installed);
       helm([...upgrade, "--reset-then-reuse-values"]);
-      expect(readManifest()).toEqual(renderChart(installed, "--no-hooks"));
+      expect(readManifest()).toEqual(expected);
       expectRollback(before);
 
-      // This flag passes the installed chart's defaults as values, including those that are removed.
+      // The installed chart's defaults arrive as values, including those that are removed.
       expectRefusedUpgrade("--reuse-values", ["compatibilityVersion", "create", "podSecurity"]);
-      const added = mergeJson(optionalParts, {
-        commonLabels: { team: "infra" },
-        vault: { image: { tag: "own" }, retention: { daily: "5d" }, resources: { limits: { memory: "4Gi" } } },
-        probing: { resources: { limits: { cpu: 2 } } },
-      });
       const dropped = { compatibilityVersion: null, guests: { create: null, podSecurity: null } };
       helm([...upgrade, "--reuse-values"], { ...added, ...dropped });
-      // It also passes those that have changed since, as the manual warns.
-      const quorum = { etcd: { image: { tag: "3.6.5-0" } } };
-      expect(readManifest()).toEqual(renderChart({ ...installed, ...added, quorum }, "--no-hooks"));
+      expect(readManifest()).toEqual(expectedWithReuse);
     });
 
     test("with the defaults of 0.2.0 is refused until its removed values are dropped, and keeps its claims", async () => {
@@ -160,7 +165,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
       expectRefusedUpgrade("--reset-then-reuse-values", ["compatibilityVersion", "cdDrive"]);
 
       helm([...upgrade, "--reset-then-reuse-values", "--set=compatibilityVersion=null,guests.cdDrive=null"]);
-      expect(readManifest()).toEqual(renderChart(installed, "--no-hooks"));
+      expect(readManifest()).toEqual(expected);
       for (const path of [shared, `${shared}/persistentvolumeclaims/disk`]) {
         const { status, body } = await plane.admin.send("GET", path);
         expect([path, status, readText(body, "metadata", "deletionTimestamp")]).toEqual([path, 200, undefined]);

@@ -95,6 +95,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     ["a duration without its unit", { certManager: { duration: "10" } }, "/certManager/duration"],
     ["an unknown log level", { agent: { logLevel: "loud" } }, "/agent/logLevel"],
     ["a time without its unit", { vault: { lockedFor: "10" } }, "/vault/lockedFor"],
+    ["a site that restores without keys", { vault: { sites: { far: { restore: true } } } }, "restore"],
     ["a site of no such name", { vault: { sites: { Far_Away: {} } } }, "Far_Away"],
     ["copies without an account", { vault: { copies: { bucket: "copies" } } }, "/vault/copiesSecret"],
     ["a vault elsewhere without a certificate for it", { vault: { endpoint: "10.0.0.9:7443" } }, "/vault/tlsSecret"],
