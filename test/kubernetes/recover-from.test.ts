@@ -144,7 +144,6 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
       ...["--disable-warning=ExperimentalWarning", join(root, "src/main/operator.ts")],
       ...[
         "--namespace=twinrun",
-        "--guests-namespace=",
         "--identity=operator-1",
         "--hook-image=twinrun/hook:test",
         `--kubeconfig=${kubeconfig}`,
