@@ -1,4 +1,4 @@
-/** Fault injection on a cluster, and the faults that must be survived with every quorum store. */
+/** Fault injection on a cluster, and the faults that every installation must survive. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { assert, present } from "../../src/lib/assert.ts";
