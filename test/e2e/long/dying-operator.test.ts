@@ -12,6 +12,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isTrue } from "../../../src/api/conditions.ts";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
+import { formatHostPort } from "../../../src/lib/host-port.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { hookImage } from "../../lab/kubernetes/images.ts";
 import { mountToken, writeTokenKubeconfig } from "../../lab/kubernetes/service-accounts.ts";
@@ -25,6 +26,18 @@ const root = join(import.meta.dirname, "../../..");
 const pool = { "twinrun.test/pool": "x" };
 /** Kubernetes takes 50 s to find a node gone, Twinrun waits a minute more for it. */
 const lifecycleMsMax = 900_000;
+/** The operator removes records from the quorum, and this machine has no route to the pods. */
+const quorumNodePort = 30_700;
+const quorumService = {
+  apiVersion: "v1",
+  kind: "Service",
+  metadata: { name: "quorum-for-tests", namespace: systemNamespace },
+  spec: {
+    type: "NodePort",
+    selector: { "app.kubernetes.io/component": "quorum" },
+    ports: [{ port: 7000, nodePort: quorumNodePort }],
+  },
+};
 
 /** Runs the operator locally with its service account's permissions, and restarts it after each crash. */
 class DyingOperator {
@@ -49,6 +62,7 @@ class DyingOperator {
   }
 
   async start(): Promise<void> {
+    await this.#platform.apply(quorumService);
     const options = { namespace: systemNamespace, account: "twinrun-operator" };
     const mounted = await mountToken(this.#platform.lab.plane, options, join(this.#directory, "account"));
     this.#restartLoop = this.#runLifecycle(writeTokenKubeconfig(this.#platform.lab.plane, mounted));
@@ -67,6 +81,7 @@ class DyingOperator {
     this.#isStopping = true;
     this.#child?.kill("SIGTERM");
     await this.#restartLoop;
+    await this.#platform.cluster.remove({ kind: kindOf("v1", "Service"), ...quorumService.metadata });
     rmSync(this.#directory, { recursive: true });
   }
 
@@ -78,14 +93,18 @@ class DyingOperator {
   }
 
   async #runLifecycle(kubeconfig: string): Promise<void> {
+    const { lab } = this.#platform;
     const failPoint = join(this.#directory, "fail-point");
     for (let life = 1; await this.#prepareRestart(); life += 1) {
       writeFileSync(failPoint, `any ${this.#allowedActionsCount}\n`);
       const args = [
         ...["--disable-warning=ExperimentalWarning", join(root, "src/main/operator.ts")],
         ...[`--namespace=${systemNamespace}`, `--identity=dying-${life}`, `--hook-image=${hookImage}`],
-        // A new installation has no shared namespace, and its service account has no access to one.
-        ...[`--kubeconfig=${kubeconfig}`, "--guests-namespace="],
+        `--kubeconfig=${kubeconfig}`,
+        ...lab.nodeNames.map(
+          (node) =>
+            `--quorum=${formatHostPort({ host: lab.network.addressingOf(node).address, port: quorumNodePort })}`,
+        ),
       ];
       const environment = { TWINRUN_FAIL_POINTS: "1", TWINRUN_FAIL_POINT_FILE: failPoint, TMPDIR: this.#directory };
       const child = spawn(process.execPath, args, {
