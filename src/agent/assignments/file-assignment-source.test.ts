@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buildAssignment, encodeForFile } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { FileAssignmentSource } from "./file-assignment-source.ts";
+import { FileAssignmentSource, validateAssignmentFile } from "./file-assignment-source.ts";
 
 test("[assignments-utf16] a file that Windows has saved in UTF-16 is read", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-assignments-"));
@@ -72,4 +72,17 @@ test("durable commits and host probes are on, unless the VM's own settings turn 
 test("the last assignments of 0.5.0 apply even if they name a tracker that was removed", () => {
   const guests = [{ ...web, tracker: "softDirty" }];
   expect(readApplied(guests, guests)).toMatchObject([{ guest: "web", tracker: "auto" }]);
+});
+
+test("only a missing file gets the advice to create an empty one", () => {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-assignments-"));
+  const file = { path: join(directory, "assignments.yaml"), node: "host-a" };
+  try {
+    expect(validateAssignmentFile(file)).toContain("guests: []");
+    writeFileSync(file.path, Buffer.from("guests: [] # B\u00fcro", "latin1"));
+    expect(validateAssignmentFile(file)).toMatch(/assignments\.yaml: .*UTF-8/);
+    expect(validateAssignmentFile(file)).not.toContain("guests: []");
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
 });

@@ -81,11 +81,11 @@ test("the dirty log is reported outside the field whose values earlier releases 
 });
 
 test("why trackers were skipped is reported, within the limits of the API", () => {
-  const trackersPassedOver = ["dirtyLog: the shim is too old", `userfaultfd: ${"x".repeat(2_000)}`];
-  const side = plan({ report: buildReport({ tracker: "softDirty", trackersPassedOver }) });
+  const trackersPassedOver = ["dirtyLog: its self-test failed", `userfaultfd: ${"x".repeat(2_000)}`];
+  const side = plan({ report: buildReport({ tracker: "comparison", trackersPassedOver }) });
   expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "status").status?.sides?.[0]).toMatchObject({
-    tracker: "softDirty",
-    tracking: { method: "softDirty", passedOver: [trackersPassedOver[0], expect.stringMatching(/^userfaultfd: x/)] },
+    tracker: "comparison",
+    tracking: { method: "comparison", passedOver: [trackersPassedOver[0], expect.stringMatching(/^userfaultfd: x/)] },
   });
 });
 

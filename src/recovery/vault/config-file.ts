@@ -10,7 +10,7 @@ import {
 import { RESTORE_KEY_PATTERN } from "../../api/restore-grant.ts";
 import { parseConfigYaml } from "../../platform/kube/config-yaml.ts";
 import { readConfigText } from "../../platform/linux/config-text.ts";
-import { Failure } from "../../lib/failure.ts";
+import { Failure, messageOf } from "../../lib/failure.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 
 export class ConfigFileFailure extends Failure<{ readonly code: "ConfigUnreadable"; readonly path: string }> {}
@@ -101,8 +101,9 @@ function addFileKey(name: string, site: SiteConfig): SiteConfig {
     return site;
   }
   const key = readKey(path);
-  if (!RESTORE_KEY_PATTERN.test(key)) {
-    const message = `sites.${name}.restoreKeyPath: ${path} must contain the status.restoreKey of the site's DRPolicy`;
+  if (key instanceof Error || !RESTORE_KEY_PATTERN.test(key)) {
+    const cause = key instanceof Error ? ` (${key.message})` : "";
+    const message = `sites.${name}.restoreKeyPath: ${path} must contain the status.restoreKey of the site's DRPolicy${cause}`;
     throw new ConfigFileFailure({ code: "ConfigUnreadable", path }, message);
   }
   return { ...site, restoreKeys: [...restoreKeys, key] };
@@ -113,11 +114,11 @@ const listFileKeys = ({ sites }: VaultConfig): string =>
     .flatMap(({ restoreKeyPath: path }) => (path === undefined ? [] : [readKey(path)]))
     .join();
 
-function readKey(path: string): string {
+function readKey(path: string): string | Error {
   try {
     return readConfigText(path).trim();
-  } catch {
-    return "";
+  } catch (error) {
+    return new Error(messageOf(error));
   }
 }
 
