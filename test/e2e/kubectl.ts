@@ -1,7 +1,7 @@
 /** Helpers that run kubectl as a cluster user. */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { present } from "../../src/lib/assert.ts";
 import { collectOutput } from "../lab/command-output.ts";
@@ -30,6 +30,24 @@ export function spawnTwinrun(
 /** Returns the command's output, or rejects with its error output. */
 export function twinrun(platform: Platform, ...args: readonly string[]): Promise<string> {
   return collectOutput(spawnTwinrun(platform, args), ["kubectl", "twinrun", ...args], "here");
+}
+
+/** `kubectl twinrun install`, with the lab's Helm. The output has both streams. */
+export async function runInstall(
+  platform: Platform,
+  ...args: readonly string[]
+): Promise<{ readonly status: number | null; readonly output: string }> {
+  const helm = present(requirePrograms(["helm"]).get("helm"), "helm");
+  const child = spawnTwinrun(platform, ["install", ...args], { PATH: `${dirname(helm)}:${process.env["PATH"] ?? ""}` });
+  let output = "";
+  for (const stream of [child.stdout, child.stderr]) {
+    stream
+      .setEncoding("utf8")
+      .on("data", (text: string) => (output += text))
+      .pipe(process.stderr, { end: false });
+  }
+  await once(child, "close");
+  return { status: child.exitCode, output };
 }
 
 /** Forces a node to own the guest, even with stale disks. Returns the exit status, which is 3 for a refusal. */

@@ -1,10 +1,9 @@
 /**
- * An upgrade from an earlier release and the rollback, by the commands of docs/guides/upgrade.md, with two VMs under load
- * and one that is shut down. long/upgrade-*.test.ts run it for each release.
+ * An upgrade from 0.5.0 by the commands of docs/guides/upgrade.md, with a VM in each mode under load and one that is shut down.
+ * long/upgrade-*.test.ts run its variants.
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has
  * stored is opened by the next one: the guest that is shut down stays so, and starts from its disks when it is asked to.
- * Releases of 0.1.0 create second replicas in a shared namespace. One VM runs there, and the upgrade has to empty it.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readEtcdImage } from "../../config/release/pins.ts";
@@ -12,17 +11,25 @@ import { requestAnnotations } from "../../src/api/requests.ts";
 import { parseGuestPair } from "../../src/api/guest-pair.ts";
 import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-rollout.ts";
-import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
+import { kindOf } from "../../src/platform/kube/kube-object.ts";
 import { execEtcdctl } from "../../src/ui/doctor/quorum-commands.ts";
 import { present } from "../../src/lib/assert.ts";
-import { mergeJson } from "../../src/lib/json-merge.ts";
+import type { Json } from "../../src/lib/json-merge.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
 import { sendGuestCommand } from "../lab/guest-commands.ts";
 import { twinrunImage } from "../lab/kubernetes/images.ts";
 import { waitForFastCheckpoints } from "./fast-checkpoints.ts";
-import { buildProtectedGuest, type ManifestOptions } from "./guest-manifests.ts";
-import { kubectl } from "./kubectl.ts";
-import { chart, olderEtcdImage, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
+import { buildProtectedGuest } from "./guest-manifests.ts";
+import { kubectl, runInstall } from "./kubectl.ts";
+import {
+  chart,
+  isReady,
+  olderEtcdImage,
+  type Platform,
+  startPlatform,
+  systemNamespace,
+  tenantNamespace,
+} from "./platform.ts";
 import { ProtectionWatch, type UnprotectedInterval } from "./protection-watch.ts";
 import { provideEarlierRelease, provideNextProtocol, type Release } from "./releases.ts";
 import {
@@ -36,15 +43,19 @@ import {
   watchReadiness,
 } from "./rollout.ts";
 import { diskOf } from "./side-files.ts";
-import { vmis } from "./cluster-faults.ts";
-import { waitUntil } from "./wait-until.ts";
 import { ClusterWitness, faultMsMax, log, setUpMsMax } from "./witness.ts";
 
 /** Detection time is not tested here, and a busy host must not cause a false fault. */
 const common = { kind: "busybox", detectionTimeoutMs: 5_000 } as const;
 const runningVms = [
   { name: "web", ...common, address: "10.77.0.61", placement: { nodes: ["node-a", "node-b"] } },
-  { name: "db", ...common, address: "10.77.0.62", placement: { nodes: ["node-b", "node-c"] } },
+  {
+    name: "db",
+    ...common,
+    mode: "HighAvailability",
+    address: "10.77.0.62",
+    placement: { nodes: ["node-b", "node-c"] },
+  },
 ] as const;
 const stoppedVm = {
   name: "till",
@@ -52,33 +63,22 @@ const stoppedVm = {
   address: "10.77.0.63",
   placement: { nodes: ["node-c", "node-a"] },
 } as const;
+/** A guest is unprotected once for each of its agents, and for a new hook once for each of its replicas. */
+const AGENT_OUTAGES = 2;
+const RENEWAL_OUTAGES = 2;
 const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
 const ownTag = twinrunImage.replace(/^.*:/, "");
 
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
-const sharedKinds = [
-  ...[vmis, kindOf("cdi.kubevirt.io/v1beta1", "DataVolume")],
-  ...["Pod", "PersistentVolumeClaim", "Secret"].map((kind) => kindOf("v1", kind)),
-];
-const secret = { apiVersion: "v1", kind: "Secret", metadata: { namespace: tenantNamespace, name: "registry" } };
-
-/** Releases of 0.1.0 copy the Secret into the shared namespace. */
-function buildWithSecret(vm: ManifestOptions): KubeObject {
-  const domain = { firmware: { kernelBoot: { container: { imagePullSecret: secret.metadata.name } } } };
-  const spec = { virtualMachineTemplate: { spec: { template: { spec: { domain } } } } };
-  return mergeJson(buildProtectedGuest(vm), { spec }) as KubeObject;
-}
 
 const readReason = ({ status }: ProtectedVm): string =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason ?? "";
 
-/**
- * The resyncs that a new hook costs a VM: its standby is renewed or moves into the VM's namespace, and the VM switches over.
- * An agent of 0.1.0-early switches its primary over when it exits, so that replica returns as a standby with the new hook. On
- * the VM's first node it need not move either.
- */
-const countRenewals = ({ spec, status }: ProtectedVm, from: string): number =>
-  from === "0.1.0-early" && status?.primary?.node === spec.placement.nodes?.[0] ? 1 : 2;
+const hasDurableCommits = ({ status }: ProtectedVm): boolean =>
+  status?.replicas?.find(({ node }) => node === status.standby?.node)?.content?.hasAllCommits === true;
+
+const overlaps = (one: UnprotectedInterval, other: UnprotectedInterval): boolean =>
+  one.sinceMs < other.sinceMs + other.unprotectedMs && other.sinceMs < one.sinceMs + one.unprotectedMs;
 
 /** Silences this long are logged when they end, next to the related state changes. */
 const loggedSilenceMs = 1_500;
@@ -103,14 +103,16 @@ function watchSilence(witness: ClusterWitness, guest: string): () => number {
 }
 
 type UpgradeOptions = {
-  /** The commit or tag of a release. */
-  readonly from: string;
-  /** `nextProtocol` is this checkout with engines that cannot connect to those of any release. */
-  readonly to: "checkout" | "nextProtocol";
-  readonly flag: "--reuse-values" | "--reset-then-reuse-values";
+  /** The release whose defaults 0.5.0 has. Its `install` stored that as a value, which this chart does not know. */
+  readonly defaults: "0.5.0" | "0.2.0";
+  /**
+   * `rollback` and `changes` follow an upgrade to this checkout; both in one run would take too long. `protocol` upgrades to engines
+   * that cannot connect to those of any release, and rolls back.
+   */
+  readonly variant: "rollback" | "changes" | "protocol";
 };
 
-export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
+export function testUpgrade({ defaults, variant }: UpgradeOptions): void {
   let platform: Platform;
   let earlier: Release;
   let target: Release;
@@ -118,17 +120,14 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   /** The last number of each connection that `till` has acknowledged. */
   let written: readonly number[] = [];
 
-  const isFirstVersion = (): boolean => earlier.tag === "0.1.0";
-
   beforeAll(async () => {
-    earlier = await provideEarlierRelease(from, log);
-    target = to === "checkout" ? { tag: ownTag, chart, images: [] } : await provideNextProtocol(log);
+    earlier = await provideEarlierRelease("0.5.0", log);
+    target = variant === "protocol" ? await provideNextProtocol(log) : { tag: ownTag, chart, images: [] };
     expect(target.tag).not.toBe(earlier.tag);
     platform = await startPlatform({
       kinds: [common.kind],
       releases: [earlier, target],
-      // 0.1.0 cannot protect a VM in the strict launcher.
-      ...(isFirstVersion() ? { launcherProfile: "permissive" } : {}),
+      values: { compatibilityVersion: defaults },
       log,
     });
   }, setUpMsMax);
@@ -174,35 +173,25 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     return await platform.waitUntilReady(name, faultMsMax / 3);
   }
 
-  async function listShared(): Promise<readonly string[]> {
-    const lists = await Promise.all(
-      sharedKinds.map((kind) => platform.cluster.list(kind, { namespace: "twinrun-guests" })),
-    );
-    return lists.flatMap(({ items }) => items.map(({ metadata }) => metadata.name));
-  }
-
-  const isMoved = (vm: ProtectedVm): boolean =>
-    readReason(vm) === "Protected" &&
-    [vm.status?.primary, vm.status?.standby].every((side) => side?.vmi.namespace === tenantNamespace);
-
   /**
-   * Resolves when the rollout is complete and every guest is protected. Protection may need `agentsCount` agents replaced.
+   * Resolves when the rollout is complete and every guest is protected. `outagesCount` is how often each guest must
+   * have been unprotected meanwhile.
    */
   async function change(
     what: string,
     command: () => Promise<unknown>,
     matches: (pod: TwinrunPod) => boolean,
-    agentsCount = 1,
+    outagesCount?: number,
   ): Promise<readonly UnprotectedInterval[]> {
     const watch = new ProtectionWatch(platform);
     const silences = witnesses.map((witness, index) => watchSilence(witness, runningVms[index]?.name ?? ""));
-    const before = await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
+    await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
     await command();
-    log(`${what}: Helm is done`);
+    log(`${what}: the command has ended`);
     await waitForRollout(platform, matches);
     log(`${what}: every pod is new`);
     for (const { name } of runningVms) {
-      await platform.waitForProtectedVm(name, (vm) => isMoved(vm) && isRenewed(vm), faultMsMax / 2);
+      await platform.waitForProtectedVm(name, (vm) => readReason(vm) === "Protected" && isRenewed(vm), faultMsMax / 2);
     }
     const seen = await watch.stop();
     for (const { guest, unprotectedMs, copyMs } of seen) {
@@ -217,13 +206,11 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     log(
       `${what}: ${runningVms.map(({ name }) => name).join(" and ")} were unresponsive for ${silentMs.join(" and ")} ms`,
     );
-    if (agentsCount === 1) {
-      // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
-      // operator has replaced the next agent without waiting for the copy.
+    if (outagesCount !== undefined) {
+      // A guest that seems unprotected less often had an agent whose reports did not arrive, and the operator has replaced the next
+      // agent without waiting for the copy.
       const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
-      // Operators before 0.3.0 do not renew a VM for another hook.
-      const renews = what === "upgrade" || (what === "rollback" && !["0.1.0", "0.2.0"].includes(earlier.tag));
-      expect(counts).toEqual(before.map((vm) => 2 + (renews ? countRenewals(vm, from) : 0)));
+      expect(counts).toEqual(runningVms.map(() => outagesCount));
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
@@ -275,78 +262,118 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     return fields.match(/^"Key".*\n"CreateRevision".*/gm) ?? [];
   }
 
-  /** Replicas of 0.1.0 move only when the administrator decides so. */
-  const upgrade = (values?: object): Promise<string> =>
-    platform.helm(["upgrade", "twinrun", target.chart, flag, "--set", "guests.move=true"], values);
+  /** The manual's way with Helm alone: the stored values, without the one that is gone. */
+  async function upgradeWithHelm(): Promise<void> {
+    const { compatibilityVersion, ...values } = JSON.parse(
+      await platform.helm(["get", "values", "twinrun", "--output=json"]),
+    ) as Json;
+    expect(compatibilityVersion).toBe(defaults);
+    await platform.helm(["upgrade", "twinrun", target.chart, "--reset-values"], values);
+  }
+
+  async function upgradeWithPlugin(): Promise<void> {
+    const output = expect.stringMatching(/drops them:.* compatibilityVersion.*Twinrun is upgraded/s);
+    expect(await runInstall(platform, "--yes")).toEqual({ status: 0, output });
+  }
+
+  const rollBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
+
+  const setValues = (values: Json): Promise<string> =>
+    platform.helm(["upgrade", "twinrun", target.chart, "--reset-then-reuse-values"], values);
 
   test(
     "guests are protected by the earlier release",
     async () => {
-      await platform.apply(secret);
-      await platform.apply(buildWithSecret(stoppedVm));
+      await platform.apply(buildProtectedGuest(stoppedVm));
       await platform.waitUntilReady(stoppedVm.name, faultMsMax / 3);
       await writeAndShutDown();
       witnesses = await Promise.all(runningVms.map((guest) => ClusterWitness.start(platform, guest)));
-      const { status } = await switchOver("db");
-      expect(status?.primary?.vmi.namespace).toBe(isFirstVersion() ? "twinrun-guests" : tenantNamespace);
-      expect((await listShared()).some((name) => name.includes(secret.metadata.name))).toBe(isFirstVersion());
+      for (const { name } of runningVms) {
+        await platform.waitForProtectedVm(
+          name,
+          (vm) => isReady(vm) && hasDurableCommits(vm) === (defaults === "0.5.0"),
+        );
+      }
     },
     faultMsMax,
   );
 
-  if (to === "checkout") {
+  if (variant === "protocol") {
     test(
-      "[upgrade-protected] to this one: every guest is protected until all new agents run",
+      "[upgrade-protocol] incompatible engines: each guest is protected as soon as both of its agents are new",
       async () => {
-        const readiness = watchReadiness(platform);
-        const seen = await change("upgrade", upgrade, isOf(target.tag)).finally(readiness.stop);
-        const least = await readiness.stop();
-        expect(componentNames.filter((name) => (least[name] ?? 0) < components[name].readyMin)).toEqual([]);
-        await expectAgentsAhead(seen);
-        expect(await listEtcdImages()).toEqual(new Set([olderEtcdImage]));
-        // Moves and renewals come last, one after the other.
-        const first = present(seen.at(-2), "a move");
-        expect(seen.at(-1)?.sinceMs).toBeGreaterThan(first.sinceMs + first.unprotectedMs);
-        // The renewals have replaced the shim of the earlier release.
-        for (const { name } of runningVms) {
-          await waitForFastCheckpoints(platform, name);
-        }
+        await expectAgentsAhead(await change("other protocol", upgradeWithHelm, isOf(target.tag)));
       },
       2 * faultMsMax,
     );
 
     test(
-      "[upgrade-namespace] the stopped VM moves after its start, the shared namespace is empty, and moved replicas work",
+      "[rollback-protocol] helm rollback also works",
+      async () => {
+        await change("rollback of the protocol", rollBack, isOf(earlier.tag));
+        await startStoppedVm();
+      },
+      2 * faultMsMax,
+    );
+  } else {
+    test(
+      "[upgrade-protected] to this one: every guest is protected until all new agents run, and gets durable commits",
+      async () => {
+        const readiness = watchReadiness(platform);
+        // Durable commits begin with the renewal's new standby, so they cost no resync of their own.
+        const outagesCount = AGENT_OUTAGES + RENEWAL_OUTAGES;
+        const seen = await change("upgrade", upgradeWithPlugin, isOf(target.tag), outagesCount).finally(readiness.stop);
+        const least = await readiness.stop();
+        expect(componentNames.filter((name) => (least[name] ?? 0) < components[name].readyMin)).toEqual([]);
+        await expectAgentsAhead(seen);
+        expect(await listEtcdImages()).toEqual(new Set([olderEtcdImage]));
+        // Only the agent of node-b serves both guests. No new default and no renewal may cost both their protection.
+        const shared = seen.filter((one, index) =>
+          seen.slice(0, index).some((other) => other.guest !== one.guest && overlaps(one, other)),
+        );
+        expect(shared.length).toBeLessThanOrEqual(1);
+        expect(shared).not.toContain(seen.at(-1));
+        for (const { name } of runningVms) {
+          await platform.waitForProtectedVm(name, (vm) => isReady(vm) && hasDurableCommits(vm));
+        }
+        await waitForFastCheckpoints(platform, "web");
+      },
+      2 * faultMsMax,
+    );
+
+    test(
+      "the stopped VM starts with all that it wrote, and a renewed VM switches over",
       async () => {
         await startStoppedVm();
-        const { status } = await platform.waitForProtectedVm(stoppedVm.name, isMoved, faultMsMax / 2);
-        await waitUntil("twinrun-guests is empty", async () => (await listShared()).length === 0);
-        log("twinrun-guests is empty");
-        expectWrites(diskOf(status?.guest ?? "", status?.standby?.node ?? ""));
+        await platform.waitForProtectedVm(stoppedVm.name, hasDurableCommits);
         await switchOver("web");
         await writeAndShutDown();
       },
       2 * faultMsMax,
     );
+  }
 
+  if (variant === "rollback") {
+    test(
+      "[helm-rollback] helm rollback goes back to the earlier release",
+      async () => {
+        await change("rollback", rollBack, isOf(earlier.tag), AGENT_OUTAGES + RENEWAL_OUTAGES);
+        await startStoppedVm();
+      },
+      2 * faultMsMax,
+    );
+  }
+
+  if (variant === "changes") {
     test(
       "from this one to the next: no guest switches over or waits for a new QEMU, so only the resync remains",
       async () => {
         const before = await listPlacement();
-        const podLabels = { release: "next" };
+        const command = (): Promise<string> => setValues({ agent: { podLabels: { release: "next" } } });
         const isNext = (pod: TwinrunPod): boolean =>
           componentOf(pod) !== "agent" || pod.metadata.labels?.["release"] === "next";
-        await expectAgentsAhead(await change("next upgrade", () => upgrade({ agent: { podLabels } }), isNext));
+        await expectAgentsAhead(await change("next upgrade", command, isNext, AGENT_OUTAGES));
         expect(await listPlacement()).toEqual(before);
-      },
-      2 * faultMsMax,
-    );
-
-    test(
-      "[helm-rollback] helm rollback goes back to the earlier release",
-      async () => {
-        await change("rollback", () => platform.helm(["rollback", "twinrun", "1"]), isOf(earlier.tag));
-        await startStoppedVm();
       },
       2 * faultMsMax,
     );
@@ -357,27 +384,10 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
         const before = await listRecordOrigins();
         expect(before.length).toBeGreaterThanOrEqual(3);
         const values = { quorum: { etcd: { image: { tag: readEtcdImage().replace(/^.*:/, "") } } } };
-        await change("upgrade with etcd", () => upgrade(values), isOf(target.tag), 3);
-        expect(await listEtcdImages()).toEqual(new Set([readEtcdImage()]));
+        const isNew = (pod: TwinrunPod): boolean =>
+          componentOf(pod) !== "etcd" || pod.spec.containers[0]?.image === readEtcdImage();
+        await change("upgrade of etcd", () => setValues(values), isNew);
         expect(await listRecordOrigins()).toEqual(expect.arrayContaining([...before]));
-      },
-      2 * faultMsMax,
-    );
-  } else {
-    test(
-      "[upgrade-protocol] incompatible engines: each guest is protected as soon as both of its agents are new",
-      async () => {
-        await expectAgentsAhead(await change("other protocol", upgrade, isOf(target.tag), 3));
-      },
-      2 * faultMsMax,
-    );
-
-    test(
-      "[rollback-protocol] helm rollback also works",
-      async () => {
-        const rollBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
-        await change("rollback of the protocol", rollBack, isOf(earlier.tag), 3);
-        await startStoppedVm();
       },
       2 * faultMsMax,
     );

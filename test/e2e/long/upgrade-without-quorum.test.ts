@@ -1,15 +1,12 @@
-/** A default installation of 0.5.0 has no quorum, because its etcd exits. The command of docs/guides/upgrade.md alone repairs it. */
+/** A default installation of 0.5.0 has no quorum, because its etcd exits. `kubectl twinrun install` alone repairs it. */
 import { afterAll, beforeAll, expect, jest } from "@jest/globals";
 import { readEtcdImage } from "../../../config/release/pins.ts";
 import { readVersion } from "../../../config/release/version.ts";
-import { present } from "../../../src/lib/assert.ts";
 import { provideTwinrunImages } from "../../lab/kubernetes/images.ts";
 import { provideEtcdImage } from "../../lab/kubernetes/program-image.ts";
-import { read } from "../../repository.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
-import { kubectl } from "../kubectl.ts";
-import { runBlocks } from "../manual-steps.ts";
-import { chart, isReady, type Platform, startPlatform, systemNamespace } from "../platform.ts";
+import { kubectl, runInstall } from "../kubectl.ts";
+import { isReady, type Platform, startPlatform, systemNamespace } from "../platform.ts";
 import { provideEarlierRelease } from "../releases.ts";
 import { isRenewed, waitForRollout } from "../rollout.ts";
 import { createSteps } from "../steps.ts";
@@ -32,7 +29,9 @@ describeOnCluster(import.meta.filename)("an upgrade of a default installation of
     const earlier = await provideEarlierRelease("0.5.0", log);
     const images = [...(await provideTwinrunImages(log)), await provideEtcdImage(log, readEtcdImage(earlier.chart))];
     const installChart = async (started: Platform): Promise<void> => {
-      await started.helm(["install", "twinrun", earlier.chart, "--create-namespace"]);
+      await started.helm(["install", "twinrun", earlier.chart, "--create-namespace"], {
+        compatibilityVersion: "0.5.0",
+      });
     };
     platform = await startPlatform({ kinds: [vm.kind], images, releases: [earlier], installChart, log });
   }, setUpMsMax);
@@ -51,8 +50,7 @@ describeOnCluster(import.meta.filename)("an upgrade of a default installation of
   });
 
   step("the command replaces every pod, and the VM becomes protected", async () => {
-    const command = present(/helm upgrade twinrun .*/.exec(read("docs/guides/upgrade.md").text)?.[0], "a command");
-    await runBlocks(platform, [command.replace(/bundle\/\S+/, chart)]);
+    expect(await runInstall(platform, "--yes")).toMatchObject({ status: 0 });
     await waitForRollout(platform, ({ metadata }) => metadata.labels?.["app.kubernetes.io/version"] === readVersion());
     log("every pod is new");
     await platform.waitForProtectedVm(vm.name, (state) => isReady(state) && isRenewed(state), faultMsMax / 2);

@@ -202,7 +202,7 @@ const refuseSoftDirty = (facts: UpgradeFacts): readonly string[] =>
 const QUOTA_FIELDS = { "limits.memory": "limits", "requests.memory": "requests", memory: "requests" } as const;
 
 /**
- * Where 0.5.0 did not raise memory limits, each new VMI needs more of a quota. The agents' rollout replaces VMIs without a trial,
+ * Where 0.5.0 did not raise memory limits, each new VMI needs more of a quota. A failover or a switchover has no trial,
  * so a quota that refuses them would leave their VMs unprotected.
  */
 function refuseQuotas({ pods, replicas, quotas }: UpgradeFacts): readonly string[] {
