@@ -43,7 +43,7 @@ has_c23_gcc() {
   if command -v gcc >/dev/null; then
     gcc -std=gnu23 -E -x c /dev/null >/dev/null 2>&1
   else
-    ! grep -qs '^12[.]' /etc/debian_version
+    [[ $(cat /etc/debian_version 2>/dev/null) != 12.* ]]
   fi
 }
 
