@@ -55,9 +55,10 @@ async function run<Result>(options: WorldOptions, script: (scene: Scene) => Prom
 
 const readLimit = ({ engine }: SimHost): ProbeLimit => present(engine, "an engine").probeLimit;
 
-function losePrimary({ world, primary, standby, time }: Scene): Promise<number> {
+/** The limits apply to the standby's own clock, so the time is measured on that. */
+async function losePrimary({ world, primary, standby, time }: Scene): Promise<number> {
   world.faults.apply("powerLost", primary.node, LASTING_MS);
-  return time("the standby asks", () => standby.engine?.state !== "holding");
+  return (await time("the standby asks", () => standby.engine?.state !== "holding")) / standby.clockRate;
 }
 
 function loseStandby({ world, primary, standby, time }: Scene): Promise<number> {
@@ -77,7 +78,8 @@ function loseDataLink({ world, primary, time }: Scene): Promise<number> {
 }
 
 test.each([
-  ["the primary's host", losePrimary, 150 + STEP_MS],
+  // The standby's next heartbeat, its wait of 70 ms, and the grace period.
+  ["the primary's host", losePrimary, planTiming().heartbeatMs + 70 + planTiming().graceUnreachableMs],
   ["the standby's host", loseStandby, 120 + STEP_MS],
   ["the data link", loseDataLink, 120 + STEP_MS],
 ])("the loss of %s is detected early, and only with probes", async (_, lose, limitMs) => {

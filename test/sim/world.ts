@@ -37,6 +37,7 @@ export type WorldOptions = {
   readonly log?: (line: string) => void;
   readonly recordsTraces?: boolean;
   readonly mode?: AvailabilityMode;
+  /** On by default, as in the product. */
   readonly durableCommits?: boolean;
   /** The records are in a pair store with this kind of witness. */
   readonly witness?: WitnessKind | undefined;
@@ -104,7 +105,7 @@ export class World {
       changesMode = false,
     } = options;
     this.mode = mode;
-    this.hasDurableCommits = options.durableCommits === true;
+    this.hasDurableCommits = options.durableCommits ?? true;
     this.#changesMode = changesMode;
     this.mayLoseMemory = changesMode || mode === "HighAvailability";
     this.seed = seed;

@@ -28,7 +28,7 @@
  *   12 pageDeltas         > 0  u32 pageCount, u32 pages[pageCount], u64 masks[pageCount], 64 bytes per set bit
  *   13 stateDelta         > 0  u32 rawBytes, u32 masks[ceil(rawBytes / 2048)], 64 bytes per set bit
  *   14 verifyWanted       > 0  u32 area, u64 offset, u64 bytes
- *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                      (from the standby)
+ *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                                      (from the standby)
  *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII
  *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8
  *   24 diskGrow           > 0  as diskZero: the range that is added at the end of the disk
