@@ -30,6 +30,7 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: mamba-org/setup-micromamba@v2
         with: { micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none }
+      - run: make github-gcc
       # All jobs share the cache of `make setup`. One for each shard would exceed a repository's quota.
       - id: cache
         if: inputs.target != 'lint' && !startsWith(inputs.shard, 'model')
