@@ -62,12 +62,12 @@ export default {
     {
       name: "pure-folders-do-no-io",
       comment:
-        "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, @exodus/bytes, and zod in api.",
+        "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, @exodus/bytes, temporal-polyfill, and zod in api.",
       severity: "error",
       from: { path: pure, pathNot: test },
       to: {
         dependencyTypes: ["core", "npm"],
-        pathNot: ["node_modules/(zod|pako|@noble/hashes|@exodus/bytes)/", objectTypes],
+        pathNot: ["node_modules/(zod|pako|@noble/hashes|@exodus/bytes|temporal-polyfill)/", objectTypes],
       },
     },
     {

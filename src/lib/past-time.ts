@@ -1,11 +1,11 @@
 /** Parsing and formatting of past times. */
 import { parseDurationWithUnit } from "./duration.ts";
+import { findOwnTimeZone, toZonedTime } from "./time-zone.ts";
 
 type Timed = { readonly at: string };
 
-const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
-const DATE_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)([.]\d+)?)?(Z|[-+]\d\d:\d\d)?$/;
+const DATE_TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?:(:[0-5]\d)([.]\d+)?)?(Z|[-+]\d\d:\d\d)?$/i;
 
 /**
  * Parses `14:05` (its latest occurrence), `10m` (that long ago) or any {@link parseDateTime} format into Unix
@@ -18,11 +18,10 @@ export function parsePastTime(text: string, nowMs: number): number | undefined {
   }
   if (/^\d\d?:/.test(text)) {
     const time = text.replace(/^\d:/, "0$&");
-    const day = new Date(nowMs);
-    if (time.slice(0, 8) > formatWallClock(nowMs).slice(11)) {
-      day.setDate(day.getDate() - 1);
-    }
-    return parseDateTime(`${formatWallClock(day.getTime()).slice(0, 10)} ${time}`);
+    const now = toZonedTime(nowMs).toPlainDateTime();
+    const isYesterday = time.slice(0, 8) > now.toPlainTime().toString({ smallestUnit: "second" });
+    const day = now.toPlainDate().subtract({ days: isYesterday ? 1 : 0 });
+    return parseDateTime(`${day.toString()} ${time}`);
   }
   // Listed times have seconds, and come from the clock of another host, which may be ahead.
   const toleranceMs = /[T ]\d\d:\d\d:\d\d/i.test(text) ? DAY_MS : 0;
@@ -35,16 +34,22 @@ export function parsePastTime(text: string, nowMs: number): number | undefined {
  * the fraction. Undefined for a day that does not exist, and for a local time that daylight saving time skips or repeats.
  */
 export function parseDateTime(text: string): number | undefined {
-  const [, day, minute, second, fraction, zone] = DATE_TIME.exec(text.toUpperCase()) ?? [];
-  const ms = Date.parse(text.toUpperCase().replace(" ", "T"));
-  if (day === undefined || minute === undefined || Number.isNaN(ms)) {
+  const [whole, second, fraction, zone] = DATE_TIME.exec(text) ?? [];
+  if (whole === undefined) {
     return undefined;
   }
-  const exists =
-    zone === undefined ? formatWallClock(ms).startsWith(`${day} ${minute}`) && !isRepeated(ms) : isExistingDay(day);
   const restMs = second !== undefined && fraction === undefined ? 999 : 0;
-  return exists ? ms + restMs : undefined;
+  try {
+    const time = zone === undefined ? toOnlyOccurrence(Temporal.PlainDateTime.from(text)) : Temporal.Instant.from(text);
+    return time.epochMilliseconds + restMs;
+  } catch {
+    return undefined;
+  }
 }
+
+/** Throws a RangeError for a local time that is skipped or repeated. */
+const toOnlyOccurrence = (local: Temporal.PlainDateTime): Temporal.ZonedDateTime =>
+  local.toZonedDateTime(findOwnTimeZone(), { disambiguation: "reject" });
 
 /** `day` is YYYY-MM-DD. `Date` alone takes February 30 for a day in March. */
 export function isExistingDay(day: string): boolean {
@@ -68,24 +73,20 @@ export function listUpTo<Item extends Timed>(items: readonly Item[], atMs: numbe
  * several of `listed` share the second.
  */
 export function formatLocalTime(time: string | number, listed: readonly Timed[] = []): string {
-  const date = new Date(time);
+  const ms = new Date(time).getTime();
+  if (Number.isNaN(ms)) {
+    return String(time); // One bad time from another host must not hide the rest of a list.
+  }
+  const zoned = toZonedTime(ms);
   const isShared = listed.filter(({ at }) => secondOf(at) === secondOf(time)).length > 1;
-  const fraction = isShared ? date.toISOString().slice(-5, -1) : "";
-  const minutes = Math.abs(date.getTimezoneOffset());
-  const zone = `${date.getTimezoneOffset() > 0 ? "-" : "+"}${padTwo(Math.floor(minutes / 60))}:${padTwo(minutes % 60)}`;
-  return `${formatWallClock(date.getTime())}${fraction}${isRepeated(date.getTime()) ? zone : ""}`;
+  const local = zoned.toPlainDateTime().toString({ smallestUnit: isShared ? "millisecond" : "second" });
+  return `${local.replace("T", " ")}${isRepeated(zoned) ? zoned.offset : ""}`;
 }
 
 const secondOf = (time: string | number): number => Math.floor(new Date(time).getTime() / 1_000);
-const padTwo = (value: number): string => String(value).padStart(2, "0");
 
-function formatWallClock(ms: number): string {
-  const date = new Date(ms);
-  const day = `${date.getFullYear()}-${padTwo(date.getMonth() + 1)}-${padTwo(date.getDate())}`;
-  return `${day} ${padTwo(date.getHours())}:${padTwo(date.getMinutes())}:${padTwo(date.getSeconds())}`;
-}
-
-function isRepeated(ms: number): boolean {
-  const shiftMs = (new Date(ms + DAY_MS).getTimezoneOffset() - new Date(ms - DAY_MS).getTimezoneOffset()) * MINUTE_MS;
-  return shiftMs > 0 && [ms - shiftMs, ms + shiftMs].some((other) => formatWallClock(other) === formatWallClock(ms));
+function isRepeated(zoned: Temporal.ZonedDateTime): boolean {
+  const resolve = (disambiguation: "earlier" | "later"): Temporal.ZonedDateTime =>
+    zoned.toPlainDateTime().toZonedDateTime(zoned.timeZoneId, { disambiguation });
+  return !resolve("earlier").equals(resolve("later"));
 }

@@ -3,52 +3,41 @@
  *
  * A local time is a number too: the instant at which a UTC clock shows the same date and time. Every local day has 24 hours.
  */
-
-const MINUTE_MS = 60_000;
-const DAY_MS = 86_400_000;
+import "./temporal.ts";
 
 /** Excludes offsets such as +01:00, which Kubernetes does not accept for a CronJob either. */
 export const TIME_ZONE_PATTERN = /^[A-Z][-+\w]*(\/[A-Z][-+\w]*){0,2}$/;
 export const TIME_ZONE_HINT = "an IANA time zone such as Europe/Berlin";
 
-/** Creating a format takes far longer than using it. */
-const formats = new Map<string, Intl.DateTimeFormat>();
-
-function formatOf(timeZone: string): Intl.DateTimeFormat {
-  const format = formats.get(timeZone) ?? new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
-  formats.set(timeZone, format);
-  return format;
-}
-
 export function isTimeZone(name: string): boolean {
   try {
-    formatOf(name);
+    toZonedTime(0, name);
     return TIME_ZONE_PATTERN.test(name);
   } catch {
     return false;
   }
 }
 
-function offsetMs(instantMs: number, timeZone: string | undefined): number {
-  if (timeZone === undefined) {
-    return -new Date(instantMs).getTimezoneOffset() * MINUTE_MS;
-  }
-  const [, sign, offset = "00:00"] = /GMT([-+])(\d\d:\d\d)/.exec(formatOf(timeZone).format(instantMs)) ?? [];
-  return (sign === "-" ? -1 : 1) * parseMinuteOfDay(offset) * MINUTE_MS;
+/** Temporal reports UTC or no zone for a TZ without an IANA name, such as `JST-9`. `Date` still has its offset. */
+export function findOwnTimeZone(): string {
+  const name = Temporal.Now.timeZoneId();
+  return name === "UTC" || name === "Etc/Unknown" ? new Date(0).toTimeString().slice(12, 17) : name;
 }
+
+export const toZonedTime = (instantMs: number, timeZone = findOwnTimeZone()): Temporal.ZonedDateTime =>
+  Temporal.Instant.fromEpochMilliseconds(Math.floor(instantMs)).toZonedDateTimeISO(timeZone);
 
 export const toLocalMs = (instantMs: number, timeZone: string | undefined): number =>
-  instantMs + offsetMs(instantMs, timeZone);
+  toZonedTime(instantMs, timeZone).toPlainDateTime().toZonedDateTime("UTC").epochMilliseconds;
 
 /** A local time that occurs twice means the first occurrence. One that is skipped moves forward by the length of the gap. */
-export function toInstantMs(localMs: number, timeZone: string | undefined): number {
-  const withOldOffset = localMs - offsetMs(localMs - DAY_MS, timeZone);
-  const withNewOffset = localMs - offsetMs(localMs + DAY_MS, timeZone);
-  return [withOldOffset, withNewOffset].find((ms) => toLocalMs(ms, timeZone) === localMs) ?? withOldOffset;
-}
+export const toInstantMs = (localMs: number, timeZone = findOwnTimeZone()): number =>
+  toZonedTime(localMs, "UTC").toPlainDateTime().toZonedDateTime(timeZone).epochMilliseconds;
 
-export const minuteOfDayAt = (instantMs: number, timeZone: string | undefined): number =>
-  Math.floor((toLocalMs(instantMs, timeZone) % DAY_MS) / MINUTE_MS);
+export function minuteOfDayAt(instantMs: number, timeZone: string | undefined): number {
+  const { hour, minute } = toZonedTime(instantMs, timeZone);
+  return hour * 60 + minute;
+}
 
 /** `time` is HH:MM. */
 export function parseMinuteOfDay(time: string): number {

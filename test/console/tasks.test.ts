@@ -170,6 +170,18 @@ describePages("tasks in the console", (browser) => {
     expect(errors).toEqual([]);
   });
 
+  test("a browser without Temporal checks a restart time", async () => {
+    const { page, errors } = await browser().openPage("machines/shop/web/change");
+    await page.getByLabel("At a set time.").waitFor();
+    await page.addInitScript("delete globalThis.Temporal");
+    await page.reload();
+    await page.getByLabel("At a set time.").check();
+    await page.getByLabel("Restart time").fill("2020-01-31T08:30");
+    await press(page, "Apply changes");
+    await page.getByText("must be a time in the future").waitFor();
+    expect(errors).toEqual([]);
+  });
+
   test("a failback starts after the VM's name is typed, and can be cancelled", async () => {
     const { api } = browser();
     const { page, errors } = await openState(browser(), "points-failback");
