@@ -1,6 +1,6 @@
 /**
- * Text from the bytes of a user's file, by the `decode` of the WHATWG Encoding Standard: UTF-8, unless a byte order mark shows UTF-16,
- * as Notepad and PowerShell write it. Nothing is guessed. What that would garble is refused with its cause.
+ * The `decode` of the WHATWG Encoding Standard, for users' files: UTF-8, unless a byte order mark shows UTF-16, as Notepad and
+ * PowerShell write it. Nothing is guessed. What that would garble is refused with its cause.
  */
 import { legacyHookDecode } from "@exodus/bytes/encoding-lite.js";
 import { Failure } from "./failure.ts";

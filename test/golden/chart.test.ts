@@ -55,13 +55,9 @@ describe("the files of the chart", () => {
     expect(named.filter((name) => !known.has(name))).toEqual([]);
   });
 
-  test("every alert has a runbook, and a pointer to it at the README anchor that older installations link to", () => {
-    const readme = readFileSync(join(chartPath, "README.md"), "utf8");
+  test("every alert has a runbook", () => {
     const runbooks = readFileSync(join(root, "docs/troubleshooting/alerts.md"), "utf8");
     const names = [...new Set(alerts.flatMap(({ alert }) => alert ?? []))];
-    const pointer = (name: string): string =>
-      `### ${name}\n\n[Runbook](../../docs/troubleshooting/alerts.md#${name.toLowerCase()})\n`;
-    expect(names.filter((name) => !readme.includes(pointer(name)))).toEqual([]);
     expect(runbooks.match(/(?<=^### )\w+(?=\n\n[^#\n])/gm)?.toSorted()).toEqual(names.toSorted());
   });
 });

@@ -70,7 +70,7 @@ export class SecretFiles {
 const isSame = (one: CacheEntry["login"], other: CacheEntry["login"]): boolean =>
   "password" in one && "password" in other && one.password === other.password && one.username === other.username;
 
-/** Undefined if the file is missing or too long. Throws a TextFailure, also for a zero, which would end a field of PostgreSQL's protocol. */
+/** Undefined if the file is missing or too long. Throws a TextFailure, also for a zero, which would end a PostgreSQL field. */
 function readEntry(path: string): string | undefined {
   const bytes = Buffer.alloc(ENTRY_BYTES_MAX + 1);
   let file: number | undefined;

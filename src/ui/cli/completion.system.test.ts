@@ -26,8 +26,8 @@ describe("completion candidates", () => {
     { line: "sup", next: ["support-bundle"] },
     { line: "vn", next: ["vnc"] },
     { line: "scr", next: [] },
-    { line: "screen web --vie", next: ["--viewer"] },
-    { line: "logs -f ", next: ["files"] },
+    { line: "vnc web --vie", next: ["--viewer"] },
+    { line: "support-bundle -f ", next: ["files"] },
     { line: "recovery ", next: ["points", "report", "list", "test", "start", "move", "failback"] },
     { line: "switchover web --timeout ", next: [] },
   ])("$line", ({ line, next }) => {
