@@ -103,7 +103,7 @@ describeWith(["helm"], import.meta.filename)("values", () => {
   });
 
   test.each<ValueCase>([
-    ["agent.heartbeatPort", 9_443],
+    ["agent.heartbeatPort", 7_002],
     ["agent.verifyWindow", "22:00-05:00"],
     ["agent.verifyWindow", "22:00-22:00 UTC"],
     ["agent.verifyWindow", "22:00-05:00 Europe/Hamburg"],
