@@ -71,7 +71,9 @@ async function startEarlierPods(values: Json = {}, names = ["twinrun-operator", 
   const { out } = await runHelm("template", "twinrun", earlierChart, ...flags);
   const objects = out.split(/^---$/m).map((text) => parse(text) as Json | null);
   for (const name of names) {
-    const workload = objects.find((each) => nameOf(each ?? {}) === name && readPath(each, "spec", "template"));
+    const workload = objects.find(
+      (each) => nameOf(each ?? {}) === name && readPath(each, "spec", "template") !== undefined,
+    );
     await startPod(`${name}-old`, present(workload ?? undefined, name));
   }
 }

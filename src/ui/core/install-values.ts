@@ -56,12 +56,14 @@ const SECRET_PATH = /^watchdog[.](webhook|outside)[.]url$/;
 /** Elsewhere a name such as `tlsSecret` only refers to a Secret. */
 const FREE_NAMES = /extraEnv|annotations/i;
 
+const isSecretVariable = (entry: unknown): boolean =>
+  readPath(entry, "value") !== undefined && isSecretName(readText(entry, "name") ?? "");
+
 /** Lists the values that look secret. A list counts as a whole, because Helm would not merge a part of it. */
 export function listSecretValues(values: Json, hasSecret: (text: string) => boolean): readonly ValuePath[] {
   const isSecret = (value: unknown, path: ValuePath): boolean => {
     if (typeof value === "object") {
-      const isVariable = readPath(value, "value") !== undefined && isSecretName(readText(value, "name") ?? "");
-      return isVariable || listEntries(value).some(([, child]) => isSecret(child, []));
+      return isSecretVariable(value) || listEntries(value).some(([, child]) => isSecret(child, []));
     }
     const [parent = "", name = ""] = path.slice(-2);
     return (

@@ -48,14 +48,14 @@ export async function evaluateUpgrade(reader: ClusterReader, options: UpgradeOpt
 }
 
 /** Retains only what `read` returns of each object. A kind whose CRD is missing has no objects. */
-async function collect<T extends KubeObject, Item>(
+async function collect<Item>(
   { cluster, call }: ClusterReader,
   request: ListScope & { readonly kind: ResourceKind },
-  read: (object: T) => readonly Item[],
+  read: (object: KubeObject) => readonly Item[],
 ): Promise<readonly Item[]> {
   const items: Item[] = [];
   try {
-    await cluster.listPages<T>(request, (page) => items.push(...page.items.flatMap(read)), call);
+    await cluster.listPages(request, (page) => items.push(...page.items.flatMap(read)), call);
   } catch (error) {
     if (!hasKubeCode(error, "NotFound")) {
       throw error;

@@ -6,6 +6,7 @@ import { type Json, mergeJson } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
 import {
   findOperatorInCharge,
+  formatFirstNames,
   listConsentNotices,
   listUpgradeRefusals,
   recoversWithoutConsent,
@@ -190,6 +191,10 @@ describe("a quota", () => {
   });
 });
 
+test("five names are listed in full, each once", () => {
+  expect(formatFirstNames(["a", "a", "b", "c", "d", "e"])).toBe("a, b, c, d, e");
+});
+
 test("200 VMs give one short line for each rule", () => {
   const names = Array.from({ length: 200 }, (_, index) => `vm${index}`);
   const refusals = evaluate({
@@ -200,6 +205,15 @@ test("200 VMs give one short line for each rule", () => {
   expect(refusals).toEqual([1, 2, 3].map(() => expect.stringContaining(list)));
   // Kubernetes retains this much of a container's last output.
   expect(refusals.join("\n").length).toBeLessThan(2_048);
+});
+
+test("each refusal has its whole step", () => {
+  const pairs = [{ ...buildPair("web", "softDirty"), namespaces: ["twinrun-guests"] }];
+  const pods = [buildPod("operator", "0.5.0", ["--hook-mode=Plugin"]), buildPod("agent", "0.5.0", [], { spec: null })];
+  expect([
+    ...evaluate({ pods: [buildPod("agent", "0.4.0")] }),
+    ...evaluate({ pods, pairs, replicas: [buildReplica("web-b", undefined)], bindingHookImage: "hook:0.4.0" }),
+  ]).toMatchSnapshot();
 });
 
 describe("consent", () => {
@@ -219,6 +233,11 @@ describe("consent", () => {
       refusal(/consent: east:shop.web, east:mail.web[.] .*twinrun.dev.may-recover=/),
     );
     expect(listConsentNotices(known([buildVm("bank")]), namespaces)).toEqual([]);
+  });
+
+  test.each([{ name: "shop" }, { name: "shop", annotations: {} }])("is missing in the namespace %j", (metadata) => {
+    const notices = listConsentNotices(known([buildVm("shop")]), [{ metadata } as unknown as ObjectHead]);
+    expect(notices).toEqual(refusal(/east:shop.web/));
   });
 
   test("says so if the vault cannot be listed", () => {
