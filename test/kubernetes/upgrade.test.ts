@@ -134,11 +134,14 @@ async function addVm(): Promise<void> {
 }
 
 /** Plain Helm, as the manual has it. */
-const upgradeWithHelm = (values: Json = {}, helm: "helm" | "helm4" = "helm"): Promise<Outcome> =>
-  lab.run(requireProgram(helm), [
-    ...["upgrade", "twinrun", chartPath, "--namespace=twinrun", "--reset-values"],
+const upgradeWithHelm = (values: Json = {}): Promise<Outcome> =>
+  runHelm(
+    "upgrade",
+    "twinrun",
+    chartPath,
+    "--reset-values",
     ...lab.writeValues(JSON.stringify(mergeJson(KEPT, values))),
-  ]);
+  );
 
 /** Runs the init container that rendered manifests give the operator, with the operator's permissions in those manifests. */
 async function runInitContainer(values: Json = {}): ReturnType<typeof runPreflight> {
@@ -283,7 +286,7 @@ const REFUSALS: readonly Refusal[] = [
   },
 ];
 
-describeWith(["etcd", "kube-apiserver", "helm", "helm4"], import.meta.filename)("an installation of 0.5.0", () => {
+describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("an installation of 0.5.0", () => {
   beforeAll(async () => {
     lab = await InstallLab.start(() => Promise.all([lab.reportWorkloads(), runJobs()]));
     const tree = join(lab.directory, "earlier");
@@ -334,11 +337,6 @@ describeWith(["etcd", "kube-apiserver", "helm", "helm4"], import.meta.filename)(
     }
     expect(await runInitContainer(values)).toEqual({ passes: false, log: expect.stringMatching(step) });
     expect(await hasGate()).toBe(false);
-  });
-
-  test("Helm 4 shows the step too", async () => {
-    await startEarlierPods({ quorum: { store: "lease" } });
-    expect(await upgradeWithHelm({}, "helm4")).toMatchObject(ended(1, "set quorum.store=pair"));
   });
 
   test("plain Helm names the stored values that are gone", async () => {

@@ -57,13 +57,13 @@ export async function applyChartAndWatchHook(session: Session, values: Json): Pr
   }
   const refusal = findRefusal(await readHook(session, earlier));
   if (refusal !== undefined) {
-    throw refuseUpgrade(refusal);
+    throw buildUpgradeFailure(refusal);
   }
   await watch.printProblems();
   throw helm.reason;
 }
 
-export const refuseUpgrade = (refusals: readonly string[]): CliFailure =>
+export const buildUpgradeFailure = (refusals: readonly string[]): CliFailure =>
   new CliFailure("Refused", ["the upgrade is refused, and nothing has changed:", ...refusals].join("\n- "));
 
 /** The findings of a guard that has failed, from its termination message. An older Helm does not print its log. */

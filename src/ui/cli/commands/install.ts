@@ -34,7 +34,7 @@ import { findObject, kinds, listObjects, type Session, type Command, tryLookup }
 import {
   applyChartAndWatchHook,
   countEarlierAgents,
-  refuseUpgrade,
+  buildUpgradeFailure,
   waitForAgents,
   waitForPairing,
   waitForWorkloads,
@@ -145,7 +145,7 @@ async function checkUpgrade(session: Session, facts: Facts, values: Json): Promi
   const usesBinding = readText(values, "hook", "mode") === "NetworkBinding";
   const { refusals, notices } = await evaluateUpgrade(session, { namespace: facts.systemNamespace, usesBinding });
   if (refusals.length > 0) {
-    throw refuseUpgrade(refusals);
+    throw buildUpgradeFailure(refusals);
   }
   await renderAgentPod(session, values, facts.kubernetesVersion);
   await assertSameImages(session, facts);
