@@ -18,7 +18,6 @@ import { encodeBlocks, encodeZeros, HASHES_PER_FRAME_MAX } from "../../src/recov
 import type * as Streams from "../../src/recovery/vault/guests/point-stream.ts";
 import type * as Stores from "../../src/recovery/vault/store/guest-store.ts";
 import type * as Benches from "../fixtures/recovery/vault-bench.ts";
-import { withCurrentNames } from "../fixtures/recovery/renamed-methods.ts";
 import { helloOf } from "../fixtures/recovery/vault-peer.ts";
 import { readCpuSeconds } from "./cpu-time.ts";
 
@@ -48,8 +47,7 @@ GuestStore.open = (directory, options) => {
   const onStep = async (step: string): Promise<void> => {
     mergesCount += Number(step === "layersRemoved");
   };
-  const hooks = { onStep, passStep: onStep }; // The second is its name in 0.1.0.
-  opened.resolve(openStore(directory, { ...options, time, ...hooks }));
+  opened.resolve(openStore(directory, { ...options, time, onStep }));
   return opened.promise;
 };
 
@@ -63,7 +61,7 @@ await bench.start({
 });
 const peer = await bench.connect("site", "here");
 await peer.ask(helloOf("web", diskBytes), "welcome");
-const store = withCurrentNames(await opened.promise);
+const store = await opened.promise;
 const daemon = Number.parseInt(readFileSync(`/proc/self/task/${process.pid}/children`, "utf8"));
 const random = new Random(1);
 

@@ -6,20 +6,21 @@ import { zstdDecompressSync } from "node:zlib";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../test/fixtures/recovery/vault-peer.ts";
 import { hashDisk, readPoint } from "../../../test/fixtures/recovery/vault-writer.ts";
-import type { OldVault } from "../../../test/fixtures/recovery/write-old-vault.ts";
+import { listReleasesWith, storedPathOf } from "../../../test/fixtures/stored/stored-data.ts";
+import type { StoredVault } from "../../../test/fixtures/stored/write-vault.ts";
 import { present } from "../../lib/assert.ts";
 import { encodeBlocks, encodeZeros } from "../core/wire/vault-wire.ts";
 import type { GuestStore } from "./store/guest-store.ts";
 
-const archive = new URL("../../../test/fixtures/recovery/vault-0.1.0.tar.zst", import.meta.url);
+const ARCHIVE = "vault.tar.zst";
 let bench: VaultBench;
 
 afterEach(() => bench.remove());
 
-function extract(kind: string): OldVault {
-  const input = zstdDecompressSync(readFileSync(archive));
+function extract(release: string, kind: string): StoredVault {
+  const input = zstdDecompressSync(readFileSync(storedPathOf(release, ARCHIVE)));
   execFileSync("tar", ["-x", "-C", bench.directory, "--strip-components=1", kind], { input });
-  const old = JSON.parse(readFileSync(join(bench.directory, "expected.json"), "utf8")) as OldVault;
+  const old = JSON.parse(readFileSync(join(bench.directory, "expected.json"), "utf8")) as StoredVault;
   // An upgrade leaves the vault where it is, so its absolute paths stay valid.
   for (const path of globSync(join(bench.directory, "points/**/*.json"))) {
     const moved = readFileSync(path, "utf8").replaceAll(old.directory, bench.directory);
@@ -29,7 +30,7 @@ function extract(kind: string): OldVault {
   return old;
 }
 
-async function hashPoints(store: GuestStore): Promise<OldVault["points"]> {
+async function hashPoints(store: GuestStore): Promise<StoredVault["points"]> {
   await store.compact();
   expect((await store.verify(() => undefined)).badPoints).toEqual([]);
   const hashes: Record<string, readonly string[]> = {};
@@ -39,21 +40,23 @@ async function hashPoints(store: GuestStore): Promise<OldVault["points"]> {
   return hashes;
 }
 
-test.each(["plain", "encrypted"])(
-  "[vault-of-first-release] a vault of 0.1.0 opens intact, also after new points and merges: %s",
-  async (kind) => {
+test.each(
+  listReleasesWith(ARCHIVE).flatMap((release) => ["plain", "encrypted"].map((kind) => [release, kind] as const)),
+)(
+  "[vault-of-first-release] a vault of %s opens intact, also after new points and merges: %s",
+  async (release, kind) => {
     bench = await VaultBench.create([{ service: "site", name: "here" }]);
-    const old = extract(kind);
+    const old = extract(release, kind);
     const encryption = kind === "plain" ? {} : { encryptionKeyPath: join(bench.directory, "key") };
     // The run time of this process counts as age. With the default window, the point of the run would stay after 7.5 minutes.
-    const retention = { recent: "12h", recentMax: 5 };
+    const retention = { recent: "12h", recentMax: 5 + (old.snapshots?.length ?? 0) };
     const config = { sites: { here: { memory: true } }, retention, ...encryption };
     const vault = await bench.start(config);
     const guest = present(vault.guests[0], "the VM");
     expect(guest.history.events).toMatchObject([{ tag: "started", reason: "drill" }]);
     expect(Object.values(guest.history.days)[0]?.outsideSeconds).toBeGreaterThanOrEqual(30);
     expect(guest.points.at(-1)?.lockedUntil).toBeDefined();
-    expect(readdirSync(join(guest.directory, "store/checksums"))).toHaveLength(10);
+    expect(readdirSync(join(guest.directory, "store/checksums"))).toHaveLength(2 * Object.keys(old.points).length);
     expect(await guest.store.use(hashPoints)).toEqual(old.points);
     expect(await guest.memory.store.use(hashPoints)).toEqual({ "old-8": old.memory });
 
@@ -66,7 +69,8 @@ test.each(["plain", "encrypted"])(
 
     const courier = await bench.connect("site", "here");
     await courier.ask(helloOf("web", 0, { disks: ofRun.disks }), "welcome");
-    const expected: Record<string, unknown> = { "old-1": old.points["old-1"], "old-8": old.points["old-8"] };
+    const retained = ["old-1", "old-8", ...(old.snapshots ?? [])];
+    const expected: Record<string, unknown> = Object.fromEntries(retained.map((id) => [id, old.points[id]]));
     for (const count of [1, 2, 3]) {
       const run = { offset: count * 31_744, bytes: 8192 };
       disks[0]?.fill(count, run.offset, run.offset + run.bytes);
@@ -81,7 +85,7 @@ test.each(["plain", "encrypted"])(
     await guest.store.use((store) => store.compact());
     await bench.stop();
     expect(await (await bench.start(config)).guests[0]?.store.use(hashPoints)).toEqual(expected);
-    expect(readdirSync(join(guest.directory, "store/layers"))).toHaveLength(2 * 6);
+    expect(readdirSync(join(guest.directory, "store/layers"))).toHaveLength(2 * (retained.length + 4));
   },
   180_000,
 );

@@ -12,13 +12,14 @@ import { createHash, randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { brotliDecompressSync } from "node:zlib";
 import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
 import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
 import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
 import { plainMachine } from "../../../../test/fixtures/recovery/vault-peer.ts";
+import { listReleasesWith, readStoredJson } from "../../../../test/fixtures/stored/stored-data.ts";
+import type { StoredBucket } from "../../../../test/fixtures/stored/write-bucket.ts";
 import { present } from "../../../lib/assert.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { Throttle } from "../../../platform/telemetry/throttle.ts";
@@ -28,6 +29,7 @@ import { findGuests, type FoundCopy, restoreDisk } from "./copy-reader.ts";
 import { GuestCopier } from "./guest-copier.ts";
 import { ObjectStore } from "./object-store.ts";
 
+const BUCKET_DUMP = "bucket.json.br";
 const MIB = 2 ** 20;
 const HOUR_MS = 3_600_000;
 const diskBytes = 24 * MIB + 512;
@@ -330,37 +332,36 @@ describeWithS3(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` ($
     expect(Date.parse(renewed.manifest.lockedUntil)).toBe(Date.now() + 600_000);
   }, 300_000);
 
-  test("copies that 0.1.0 wrote restore intact, plain and encrypted", async () => {
-    // A dump of its bucket, layers first, with the SHA-256 of what each disk held at each point.
-    const dump = readFileSync(new URL("../../../../test/fixtures/recovery/s3-copies-0.1.0.json.br", import.meta.url));
-    const { key, objects, disks } = JSON.parse(brotliDecompressSync(dump).toString()) as {
-      key: string;
-      objects: { key: string; versionId: string; base64: string }[];
-      disks: Record<string, string[]>;
-    };
-    const versions = new Map<string, string | undefined>();
-    for (const { key: Key, versionId, base64 } of objects) {
-      const data = Buffer.from(base64, "base64");
-      // A store chooses version ids itself, so those in the manifests have to follow.
-      const Body = Key.endsWith(".json")
-        ? data.toString().replace(/(?<="versionId": ")[^"]+/g, (id) => versions.get(id) ?? id)
-        : data;
-      versions.set(
-        versionId,
-        (await server.admin.send(new PutObjectCommand({ Bucket: "copies", Key, Body }))).VersionId,
-      );
-    }
-    writeFileSync(join(directory, "old-key"), key);
-    const restored: Record<string, string[]> = {};
-    for (const copy of [...(await listCopies("old-plain")), ...(await listCopies("old-encrypted"))]) {
-      const images = await restore(copy, join(directory, "old-key"));
-      restored[`${copy.manifest.guest.uid}/${copy.manifest.number}`] = images.map((image) =>
-        createHash("sha256").update(image).digest("hex"),
-      );
-    }
-    expect(Object.keys(restored)).toHaveLength(4);
-    expect(restored).toEqual(disks);
-  }, 300_000);
+  test.each(listReleasesWith(BUCKET_DUMP))(
+    "copies that %s wrote restore intact, plain and encrypted",
+    async (release) => {
+      const { key, objects, disks } = readStoredJson(release, BUCKET_DUMP) as StoredBucket;
+      const versions = new Map<string, string | undefined>();
+      for (const { key: Key, versionId, base64 } of objects) {
+        const data = Buffer.from(base64, "base64");
+        // A store chooses version ids itself, so those in the manifests have to follow.
+        const Body = Key.endsWith(".json")
+          ? data.toString().replace(/(?<="versionId": ")[^"]+/g, (id) => versions.get(id) ?? id)
+          : data;
+        versions.set(
+          versionId,
+          (await server.admin.send(new PutObjectCommand({ Bucket: "copies", Key, Body }))).VersionId,
+        );
+      }
+      writeFileSync(join(directory, "old-key"), key);
+      const restored: Record<string, string[]> = {};
+      const uids = new Set(Object.keys(disks).map(dirname));
+      for (const copy of (await Promise.all([...uids].map(listCopies))).flat()) {
+        const images = await restore(copy, join(directory, "old-key"));
+        restored[`${copy.manifest.guest.uid}/${copy.manifest.number}`] = images.map((image) =>
+          createHash("sha256").update(image).digest("hex"),
+        );
+      }
+      expect(Object.keys(restored)).toHaveLength(4);
+      expect(restored).toEqual(disks);
+    },
+    300_000,
+  );
 
   test.each([
     ["has no Object Lock", { bucket: "plain" }, ["plain", "Object Lock"]],
