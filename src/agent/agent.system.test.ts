@@ -698,7 +698,7 @@ describe("an upgrade", () => {
     await expectRefusal(host, running, ["--config", config], "probeHosts");
   });
 
-  test("is refused while a QEMU has an outdated shim, also after the agent has died", async () => {
+  test("is refused while a QEMU has an outdated shim, but not if that would leave the host without an agent", async () => {
     const { host, running } = await startPrimary();
     const [header = ""] = listDescriptors(running.qemu.pid, SHIM_LINK);
     const fd = openSync(header, "r+");
@@ -706,8 +706,11 @@ describe("an upgrade", () => {
     closeSync(fd);
     await expectRefusal(host, running, [], "VM web", "shim", "Under 0.5.0");
     await host.stop("SIGKILL");
-    expect(await host.startRefused()).toBe(2);
-    expect(host.listQemus()).toEqual([running.qemu.pid]);
+    expect(await host.startRefused("--check")).toBe(2);
+    host.assign(web, buildAssignment({ guest: "db", port: web.port + 1, disks: [], qemu: webQemu }));
+    await host.start("--successor", ...shim);
+    await until("the other VM has an engine", async () => (await host.guest("db"))?.enginePid);
+    expect(host.listQemus()).toContain(running.qemu.pid);
   });
 
   test("is refused while a VM uses the soft-dirty tracker, or would lose its protection", async () => {

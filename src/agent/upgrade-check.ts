@@ -17,11 +17,20 @@ class UpgradeFailure extends Failure<{ readonly code: "UpgradeBlocked" }> {}
 
 const STATUS_TIMEOUT_MS = 10_000;
 
-/** Rejects with a message that names each VM that this agent cannot take over, and the remedy. */
-export async function checkRunningGuests({ runDirectory, allowUserNetworking }: AgentConfig): Promise<void> {
+/**
+ * Rejects with a message that names each VM that this agent cannot take over, and the remedy. A start is refused only while another
+ * agent serves the VMs. Otherwise a refusal would leave them all without engines, and their output buffered.
+ */
+export async function checkRunningGuests(
+  { runDirectory, allowUserNetworking }: AgentConfig,
+  purpose: "check" | "start",
+): Promise<void> {
   const statuses = await readStatuses(runDirectory);
+  if (statuses === undefined && purpose === "start") {
+    return;
+  }
   const blockers = listRunningQemus(runDirectory).flatMap(({ guest, pid, args }) => {
-    const report = statuses.find((status) => status.guest === guest)?.report ?? undefined;
+    const report = statuses?.find((status) => status.guest === guest)?.report ?? undefined;
     return listUpgradeBlockers({ guest, args, hasOutdatedShim: isKnownOutdated(pid), report }, allowUserNetworking);
   });
   if (blockers.length > 0) {
@@ -39,8 +48,8 @@ function isKnownOutdated(pid: number): boolean {
   }
 }
 
-/** Empty if no agent responds, because an agent that has died or hangs must be replaceable. */
-async function readStatuses(runDirectory: string): Promise<readonly GuestStatus[]> {
+/** Undefined if no agent responds. */
+async function readStatuses(runDirectory: string): Promise<readonly GuestStatus[] | undefined> {
   const socketPath = join(runDirectory, "agent.sock");
   try {
     const request = get({ socketPath, path: "/status", signal: AbortSignal.timeout(STATUS_TIMEOUT_MS) });
@@ -48,6 +57,6 @@ async function readStatuses(runDirectory: string): Promise<readonly GuestStatus[
     request.on("error", () => undefined); // The response fails too.
     return ((await json(response)) as { readonly guests: readonly GuestStatus[] }).guests;
   } catch {
-    return [];
+    return undefined;
   }
 }
