@@ -96,6 +96,7 @@ function readPod(pod: Pod, revision: string | undefined, ca: ValidityPeriod | un
     isOutdated:
       pod.metadata.labels?.[REVISION_LABEL] !== revision ||
       (ca !== undefined && mayHaveEarlierCa(startedAtMs, ca, Date.now())),
+    isRunning: !Number.isNaN(startedAtMs),
     isFailing: waitsFor !== "ContainerCreating" || readText(container, "state", "terminated", "reason") !== undefined,
     readySinceMs: ready?.status === "True" ? Date.parse(ready.lastTransitionTime ?? "") : undefined,
   };

@@ -9,9 +9,9 @@ import {
 } from "./etcd-rollout.ts";
 
 const nowMs = 100_000;
-const fine: EtcdPod = { name: "", isOutdated: false, isFailing: false, readySinceMs: 0 };
+const fine: EtcdPod = { name: "", isOutdated: false, isRunning: true, isFailing: false, readySinceMs: 0 };
 const old: EtcdPod = { ...fine, isOutdated: true };
-const crashing: EtcdPod = { ...old, isFailing: true, readySinceMs: undefined };
+const crashing: EtcdPod = { ...old, isRunning: false, isFailing: true, readySinceMs: undefined };
 const member = (index: number, pod: EtcdPod | undefined, isPending = false): EtcdMember => {
   const name = `twinrun-etcd-${index}`;
   return { name, isPending, pod: pod === undefined ? undefined : { ...pod, name: `${name}-0` } };
@@ -53,9 +53,21 @@ describe("members of etcd are replaced", () => {
     expect(choose(starting, crashing, old)).toBe("twinrun-etcd-1-0");
   });
 
+  test("not while they run and the quorum may need them, because a kubelet's absence also makes a pod unready", () => {
+    const unready = { ...old, readySinceMs: undefined };
+    expect(choose(undefined, unready, old)).toBeUndefined();
+    expect(choose({ ...fine, readySinceMs: nowMs }, unready, old)).toBeUndefined();
+    expect(choose(unready, unready, unready)).toBeUndefined();
+    expect(choose(unready, crashing, old)).toBe("twinrun-etcd-1-0");
+  });
+
+  test("not while a member's StatefulSet is missing", () => {
+    expect(choose(old, old)).toBeUndefined();
+  });
+
   test("not by a template that only fails, because a member that is merely restarting would never return", () => {
     const failingUpdate = { ...crashing, isOutdated: false };
-    const restarting = { ...old, readySinceMs: undefined };
+    const restarting = { ...old, isRunning: false, readySinceMs: undefined };
     expect(choose(failingUpdate, restarting, restarting)).toBeUndefined();
     expect(choose(failingUpdate, restarting, old)).toBeUndefined();
     expect(choose(failingUpdate, crashing, fine)).toBe("twinrun-etcd-1-0");

@@ -17,6 +17,8 @@ export type EtcdPod = {
   readonly name: string;
   /** The pod's revision differs from its StatefulSet's update revision, or it may have an earlier CA. */
   readonly isOutdated: boolean;
+  /** Its container runs, by its kubelet's last report. */
+  readonly isRunning: boolean;
   /** Its container has exited, or cannot be created or pulled. */
   readonly isFailing: boolean;
   /** When the pod became ready; undefined while it is not ready. */
@@ -25,6 +27,8 @@ export type EtcdPod = {
 
 /** After a member has been ready for this long, it has caught up with what it missed while it was away. */
 export const ETCD_SETTLE_MS = 10_000;
+
+const MEMBERS_COUNT = 3;
 
 /** By then every kubelet has the renewed CA, and every node's clock has passed its start. */
 const CA_SETTLE_MS = 3_600_000;
@@ -47,8 +51,10 @@ export function mayHaveEarlierCa(
 /**
  * The pod to evict; undefined when all are up to date, or have to settle first.
  *
- * An outdated member that is not ready casts no vote, and its volume stays. It goes first, also if others are down, because the
+ * An outdated member that does not run casts no vote, and its volume stays. It goes first, also if others are down, because the
  * update may be what repairs them all. But it may only be restarting, so it stays if the update has so far done nothing but fail.
+ *
+ * A member that runs may vote although it is not ready, as while its kubelet restarts. It goes only if both others have settled.
  */
 export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: number): string | undefined {
   if (members.some(({ isPending }) => isPending)) {
@@ -56,12 +62,14 @@ export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: numb
   }
   const pods = members.map(({ pod }) => pod).filter((pod) => pod !== undefined);
   const outdated = pods.filter(({ isOutdated }) => isOutdated);
-  if (members.every(({ pod }) => isSettled(pod?.readySinceMs, nowMs))) {
+  const unsettledCount = MEMBERS_COUNT - pods.filter(({ readySinceMs }) => isSettled(readySinceMs, nowMs)).length;
+  if (unsettledCount === 0) {
     return outdated[0]?.name;
   }
   const updated = pods.filter(({ isOutdated }) => !isOutdated);
   const isUpdateFailing = updated.some(({ isFailing }) => isFailing) && !updated.some(isReady);
-  return isUpdateFailing ? undefined : outdated.find((pod) => !isReady(pod))?.name;
+  const isDispensable = (pod: EtcdPod): boolean => !isReady(pod) && (!pod.isRunning || unsettledCount === 1);
+  return isUpdateFailing ? undefined : outdated.find(isDispensable)?.name;
 }
 
 const isReady = ({ readySinceMs }: EtcdPod): boolean => readySinceMs !== undefined;
