@@ -2,6 +2,7 @@ import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
 import { describe, expect, test } from "@jest/globals";
 import { Random } from "../../../lib/random.ts";
+import { planRetention } from "../../api/retention-policy.ts";
 import { type AgedPoint, checkRetention, decideTier, listExpired, type Retention } from "./retention.ts";
 
 const random = new Random(3);
@@ -161,4 +162,19 @@ test("a schedule that cannot be met is refused, with the field", () => {
     checkRetention({ ...DEFAULT_RETENTION, recentMax: Number.NaN });
   }).toThrow(failureWith("StoreOptions", "recentMax", "NaN"));
   checkRetention(DEFAULT_RETENTION);
+});
+
+test("a lock that extends the daily points expires no hourly point from before a pause", () => {
+  const schedule = { recent: HOUR_MS, recentMax: 2, hourly: DAY_MS, daily: DAY_MS, weekly: 0, monthly: 0 };
+  const points = [0, 1, 2, 24, 25, 96, 97].map((hour, index): AgedPoint => {
+    const [ranMs, tier] = [hour * HOUR_MS, hour === 24 || hour === 96 ? "daily" : "hourly"] as const;
+    return { number: index + 1, kind: "Crash", at: new Date(ranMs).toISOString(), ranMs, tier, lockedForMs: 0 };
+  });
+  const expire = (lockedFor: number, daily = DAY_MS): readonly number[] => {
+    const retention = planRetention({ retention: { ...schedule, daily }, lockedFor });
+    return listExpired(points, retention, { nowMs: 97 * HOUR_MS, inUseNumber: 0, isFull: false }).flat();
+  };
+  expect(expire(DAY_MS)).toEqual([]);
+  expect(expire(2 * DAY_MS)).toEqual([]);
+  expect(expire(3 * DAY_MS, 2 * DAY_MS)).toEqual([1, 2, 3]);
 });

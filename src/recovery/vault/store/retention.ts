@@ -214,8 +214,9 @@ function findScheduled(
       .map(({ point }) => point);
   };
   const daily = select("daily");
-  // With one point a day, 24 hourly points would otherwise outlast 10 daily ones.
-  const hourly = select("hourly", retention.dailyMs > retention.hourlyMs ? daily[0]?.number : 0);
+  // With one point a day, 24 hourly points would otherwise outlast 10 daily ones. A longer lock must not expire them.
+  const endsWithDaily = retention.dailyMs > retention.hourlyMs && retention.isDailyLongerByLock !== true;
+  const hourly = select("hourly", endsWithDaily ? daily[0]?.number : 0);
   return new Set([...hourly, ...daily, ...select("weekly"), ...select("monthly")]);
 }
 
