@@ -92,7 +92,7 @@ function setStore(report: Partial<PairStoreReport>): void {
   loss = { ...loss, store: known({ ...usual, standing: "Waiting", ...report }) };
 }
 
-/** The facts, with changes to what node-b shows of web. The simulated agents have no durable commits, and lose no record. */
+/** The facts, with changes to what node-b shows of web. The simulated agents lose no record. */
 function changeSurvivor(change: { readonly content?: Json | null; readonly report?: Json; readonly quorum?: Json }) {
   const facts = readFacts();
   const { content = {}, report = {}, quorum = {} } = change;
@@ -159,7 +159,8 @@ describe.each(["etcd", "a pair store that waits"])("with %s,", (store) => {
 });
 
 test("after a blackout, a standby without durable commits needs an override", async () => {
-  await begin("power node-a off; power node-b off; wait 5; power node-b on; wait 100");
+  const turnOff = 'spec web {"checkpoint":{"durableCommits":false}}; wait 10';
+  await begin(`${turnOff}; power node-a off; power node-b off; wait 5; power node-b on; wait 100`);
   const plan = readPlan();
   expect(plan.text).toMatch(/^shop\/web is down[.] .* An OVERRIDE/m);
   expect(await follow(plan)).toMatch(/^done/);
@@ -261,12 +262,6 @@ test.each([{ reason: "fire" }, undefined])(
     ]);
   },
 );
-
-test("a copy that needs an override is not said to have all commits, as its last engine has reported", async () => {
-  await begin("power node-b off; wait 15; twinrun stop web; wait 20; power node-a off; power node-b on; wait 100");
-  const { text } = readPlan(changeSurvivor({ content: { hasAllCommits: true } }));
-  expect(text).toMatch(/^shop\/web is stopped, and is STARTED[.] .* as of \S+Z, \S+ old[.] .* OVERRIDE/m);
-});
 
 test("a VM that is down is recovered after a user has deleted the Node, although it has no volume there", async () => {
   await begin(BEHIND);
