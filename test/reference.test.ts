@@ -38,5 +38,5 @@ test("a chart value without a comment fails the generation", () => {
   const group = { type: "object", properties: { enabled: { type: "boolean" } } };
   const schema = JSON.stringify({ properties: { vault: group, console: group } });
   const values = "vault:\n  # Install a vault.\n  enabled: true\nconsole:\n  enabled: true\n";
-  expect(() => generateHelmValuesPage(values, schema, "{}")).toThrow("console.enabled");
+  expect(() => generateHelmValuesPage(values, schema)).toThrow("console.enabled");
 });

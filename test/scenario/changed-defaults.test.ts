@@ -1,4 +1,4 @@
-/** The upgrade of VMs that 0.5.0 has protected with the defaults of 0.2.0: no default costs a VM its run, or all VMs their standbys. */
+/** An upgrade from 0.5.0 with the defaults of 0.2.0: no new default costs a VM its run, or all VMs their standbys. */
 import { describe, expect, test } from "@jest/globals";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { hasCdDrive } from "../../src/cluster/core/guest/machine-pinning.ts";

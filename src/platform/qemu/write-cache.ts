@@ -54,7 +54,10 @@ export async function readWriteThroughDisks(qmp: QmpCommander): Promise<readonly
   return listWriteThrough(await qmp.execute("query-block", {}));
 }
 
-/** Adds the record to a state that has none, because this QEMU does not export the settings to the shim. The VM must have been paused since the save. */
+/**
+ * Adds the record to a state that has none, because this QEMU does not export the settings to the shim.
+ * The VM must have been paused since the save.
+ */
 export async function completeCacheRecord(qmp: QmpCommander, state: Buffer): Promise<void> {
   const space = findCacheRecordSpace(state);
   space?.set(encodeCacheRecord(await readWriteThroughDisks(qmp)));

@@ -1,4 +1,4 @@
-/** Two servers with the pair store survive the replacement of its pods and the loss of the control plane, under a connected client. */
+/** A client of two servers survives the replacement of the pair store's pods and the loss of the control plane. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
 import { callPairControl } from "../../../src/replication/quorum/pair/pair-control.ts";
