@@ -99,6 +99,15 @@ describe("durable commits", () => {
     expect(site).toMatchObject({ durableCount: 3, unprotectedMax: 1, unprotectedCount: 0 });
   });
 
+  test.each(["differs", "unknown"])("reach VMs that stay on their launchers, because a trial %s", async (outcome) => {
+    const site = await new Upgrade().install(`${NODES}; ${WEB}`);
+    const uids = site.instances.map(({ metadata }) => metadata.uid);
+    await site.play(`outdate ${outcome}; operator on; wait 15; skip 300; wait 25`);
+    expect(site.readCondition("Reconciling")).toMatchObject({ reason: "RenewalBlocked" });
+    expect(site).toMatchObject({ durableCount: 1, unprotectedCount: 0, bootsCount: 0 });
+    expect(site.instances.map(({ metadata }) => metadata.uid)).toEqual(uids);
+  });
+
   test("keep the turn, and hold the agent rollout up, while the reports predate the new session", async () => {
     const site = await new Upgrade().install(FLEET);
     await site.play("mute node-a; mute node-b; operator on");

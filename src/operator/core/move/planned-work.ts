@@ -111,7 +111,7 @@ function findRequest(observed: Observed, view: PairView, input: WorkInput): Work
 /**
  * Selects the first of: a move to another node or to other volumes, a renewal, the switch back after a live protection, the return
  * to the preferred node, and a new session, which any of the others may make needless. None is worth the VM's protection, so an
- * outdated standby gets a trial first.
+ * outdated standby gets a trial before a replica ends.
  * Maintenance and failing hardware get none, because their replica is lost in any case.
  */
 function findOptionalRequest(
@@ -128,9 +128,11 @@ function findOptionalRequest(
     input.durability,
   ]
     .filter((request) => request !== undefined)
-    .map((request) => (standby.isOutdated && request.tag !== "prepare" ? { ...request, needsTrial: true } : request))
+    .map((request) => (standby.isOutdated && endsReplica(request) ? { ...request, needsTrial: true } : request))
     .find(({ needsTrial }) => needsTrial !== true || input.isTrialFutile !== true);
 }
+
+const endsReplica = ({ tag }: WorkRequest): boolean => tag !== "prepare" && tag !== "restartSession";
 
 /** Evacuating degraded hardware takes precedence, and no other request may move the guest back onto it. */
 function applyHardwarePolicy(
