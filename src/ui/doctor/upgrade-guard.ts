@@ -8,7 +8,7 @@ import type { ListScope } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject, type ResourceKind } from "../../platform/kube/kube-object.ts";
 import {
-  findOperatorInCharge,
+  findReleaseInCharge,
   listConsentNotices,
   listEarlierFlags,
   listUpgradeRefusals,
@@ -37,7 +37,7 @@ export const listOwnPods = (reader: ClusterReader, namespace: string): Promise<r
 
 export async function evaluateUpgrade(reader: ClusterReader, options: UpgradeOptions): Promise<UpgradeVerdict> {
   const pods = await listOwnPods(reader, options.namespace);
-  if (findOperatorInCharge(pods) === "current") {
+  if (findReleaseInCharge(pods) === "current") {
     return { refusals: [], notices: [] };
   }
   const refusals = listUpgradeRefusals(await readUpgradeFacts(reader, options, pods));

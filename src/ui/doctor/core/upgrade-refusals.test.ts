@@ -5,10 +5,11 @@ import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import { type Json, mergeJson } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
 import {
-  findOperatorInCharge,
+  findReleaseInCharge,
   formatFirstNames,
   listConsentNotices,
   listUpgradeRefusals,
+  needsRolloutCheck,
   recoversWithoutConsent,
   type UpgradeFacts,
 } from "./upgrade-refusals.ts";
@@ -27,6 +28,9 @@ function buildPod(component: string, version: string, args: readonly string[] = 
 const buildOperator = (...args: string[]): PodView => buildPod("operator", "0.5.0", [QUORUM, ...args]);
 const operator = buildOperator(`--hook-image=${HOOK}`, "--hook-mode=Sidecar");
 const pending = { status: { phase: "Pending" } };
+
+const earlierAgent = buildPod("agent", "0.5.0", [], { status: { conditions: [{ type: "Ready", status: "True" }] } });
+const starting = buildPod("operator", "0.6.0", [], pending);
 
 const buildPair = (name: string, tracker = "dirtyLog"): PairUsage => ({
   guest: `${name}-1`,
@@ -68,7 +72,25 @@ test.each<[string, readonly PodView[], string]>([
   ["an operator on a lost node", [buildPod("operator", "0.5.0", [], { metadata: { deletionTimestamp: "a" } })], "none"],
   ["a new agent beside 0.5.0", [operator, buildPod("agent", "0.6.0")], "earlier"],
   ["a pod without a status", [buildPod("operator", "0.6.0", [], { status: null })], "none"],
-])("the operator in charge of %s", (_, pods, expected) => expect(findOperatorInCharge(pods)).toBe(expected));
+  ["0.5.0 without its operator", [earlierAgent, starting, buildPod("agent", "0.6.0", [], pending)], "earlier"],
+  ["an operator that cannot be scheduled", [earlierAgent, starting, buildPod("agent", "0.6.0")], "current"],
+  ["an agent of 0.5.0 on a lost node", [buildPod("agent", "0.5.0"), starting], "none"],
+])("the release in charge of %s", (_, pods, expected) => expect(findReleaseInCharge(pods)).toBe(expected));
+
+test.each<[string, readonly PodView[], boolean, boolean]>([
+  ["a new installation", [starting], false, false],
+  ["0.5.0 without its operator", [earlierAgent, starting], false, true],
+  ["a second attempt after a rollback", [operator, earlierAgent, starting], true, true],
+  ["a restart before the first agent is replaced", [earlierAgent, starting], true, false],
+  [
+    "a restart during the rollout, without the gate",
+    [earlierAgent, starting, buildPod("agent", "0.6.0")],
+    false,
+    false,
+  ],
+])("the init container's check in %s", (_, pods, hasPassed, expected) => {
+  expect(needsRolloutCheck(pods, hasPassed)).toBe(expected);
+});
 
 describe("pods", () => {
   test.each(["operator", "agent", "quorum", "pair-store", "vault"])("an older %s is the only refusal", (component) => {

@@ -3,6 +3,7 @@
  * step to take under 0.5.0. The rules read what runs, because an upgrade may change the values that it was installed with.
  */
 import type { VaultVm } from "../../../api/vault-vms.ts";
+import { isWorkingAgent } from "../../../cluster/core/objects/node-eligibility.ts";
 import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
@@ -62,18 +63,31 @@ const listPodFlags = (pods: readonly PodView[], flag: string): readonly string[]
 export const listEarlierFlags = (pods: readonly PodView[], flag: string): readonly string[] =>
   listPodFlags(listEarlierOperators(pods), flag);
 
-/**
- * Which operator is in charge. Once one of this release has started, no step under 0.5.0 is possible, so nothing may be refused.
- * A terminating pod does not count, because it remains for as long as its node is down.
- */
-export function findOperatorInCharge(pods: readonly PodView[]): "earlier" | "current" | "none" {
-  const operators = listOperators(pods).filter(({ metadata }) => metadata.deletionTimestamp === undefined);
-  const earlier = listEarlierOperators(operators);
-  if (operators.some((pod) => !earlier.includes(pod) && pod.status?.phase === "Running")) {
+type ReleaseInCharge = "earlier" | "current" | "none";
+
+/** A terminating pod does not count, because it remains for as long as its node is down. */
+function findRelease(pods: readonly PodView[], component: string): ReleaseInCharge {
+  const own = pods.filter((pod) => componentOf(pod) === component && pod.metadata.deletionTimestamp === undefined);
+  const earlier = own.filter((pod) => isOlder(readPodRelease(pod), 0, 6));
+  if (own.some((pod) => !earlier.includes(pod) && pod.status?.phase === "Running")) {
     return "current";
   }
-  return earlier.length > 0 ? "earlier" : "none";
+  // An agent on a node that is down does not even terminate.
+  return earlier.some((pod) => component === "operator" || isWorkingAgent(pod)) ? "earlier" : "none";
 }
+
+/**
+ * Once this release has started, no step under 0.5.0 is possible, so nothing may be refused. The agents decide if there is no
+ * operator, as when it is scaled to zero or cannot be scheduled. A new agent runs only after the guard has passed.
+ */
+export function findReleaseInCharge(pods: readonly PodView[]): ReleaseInCharge {
+  const operator = findRelease(pods, "operator");
+  return operator === "none" ? findRelease(pods, "agent") : operator;
+}
+
+/** Without surge, the earlier agents run alone for a while after a check that has passed. Only a rollback repeats that check. */
+export const needsRolloutCheck = (pods: readonly PodView[], hasPassed: boolean): boolean =>
+  (hasPassed ? findRelease(pods, "operator") : findReleaseInCharge(pods)) === "earlier";
 
 export function listUpgradeRefusals(facts: UpgradeFacts): readonly string[] {
   const olderPods = refuseOlderPods(facts);
