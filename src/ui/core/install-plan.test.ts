@@ -139,6 +139,25 @@ describe("an existing installation", () => {
     expect(result).toMatchObject({ quorumChange: { removesVote } });
   });
 
+  const key = { vault: { encryptionSecret: "key" } };
+  test.each<[Json, Json, Json, string | undefined]>([
+    [values, { ...values, quorum: server }, {}, "quorum.witness.kind, quorum.witness.endpoint"],
+    [{}, key, {}, "vault.encryptionSecret"],
+    [key, {}, {}, "vault.encryptionSecret"],
+    [{}, { vault: { retention: { daily: "90d" } } }, key, "vault.retention.daily"],
+    [{}, key, key, undefined],
+    [{}, key, { vault: { encryptionSecret: null } }, undefined],
+    [{}, key, { vault: null }, undefined],
+    [key, { ...key, agent: { logLevel: "warn" } }, {}, undefined],
+    [{ vault: { gone: true } }, { vault: {} }, {}, undefined],
+  ])("with %j, after a failed change to %j, given %j, refuses to revert %s", (stored, failed, given, names) => {
+    const schema = { properties: { vault: { properties: { gone: false } } } };
+    const unfinished = { revision: 7, values: failed };
+    expect(plan({ ...installed, schema, release: { ...release, values: stored, unfinished } }, given)).toMatchObject(
+      names === undefined ? { tag: "install" } : refusal(`revision 7 failed, but may have changed ${names}:`),
+    );
+  });
+
   const byFlux = { labels: { "helm.toolkit.fluxcd.io/name": "twinrun" } };
   test.each<[string, Partial<InstallFacts>, string]>([
     ["of a later release", { ...installed, release: { ...release, version: "0.10.0" } }, "use the plugin of 0.10.0"],

@@ -1,5 +1,5 @@
 /** What `install` does with the values that a Helm release has stored: which the chart does not know, and which are secret. */
-import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
+import { isJson, isSameJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { isSecretName } from "../../lib/secret-names.ts";
 
 /** Map keys and list indexes. */
@@ -43,6 +43,23 @@ export function omitValues(values: Json, paths: readonly ValuePath[]): Json {
     return Array.isArray(value) ? entries.map(([, child]) => child) : Object.fromEntries(entries);
   };
   return omit(values, paths) as Json;
+}
+
+/** Lists the values in which two revisions differ, and which `given` does not set. A list counts as a whole. */
+export function listUndecidedValues(one: unknown, other: unknown, given: unknown): readonly ValuePath[] {
+  if (given !== undefined && !isJson(given)) {
+    return [];
+  }
+  if (!isJson(one) && !isJson(other)) {
+    return isSameJson(one, other) ? [] : [[]];
+  }
+  const names = new Set([one, other].filter(isJson).flatMap((each) => Object.keys(each)));
+  return [...names].flatMap((name) =>
+    listUndecidedValues(readPath(one, name), readPath(other, name), readPath(given, name)).map((path) => [
+      name,
+      ...path,
+    ]),
+  );
 }
 
 /** A text may be secret, so only switches and numbers are shown. */

@@ -53,7 +53,18 @@ function runHelm(
   });
 }
 
-type Revision = { readonly revision: number; readonly status: string; readonly app_version: string };
+type Revision = {
+  readonly revision: number;
+  readonly status: string;
+  readonly app_version: string;
+  readonly description: string;
+};
+
+async function readValues(session: Session, revision: number): Promise<Json> {
+  const text = await runHelm(session, ["get", "values", HELM_RELEASE, `--revision=${revision}`, "--output=json"]);
+  const values: unknown = JSON.parse(text);
+  return isJson(values) ? values : {};
+}
 
 /** A refused upgrade is the latest revision, but the values in effect are those of the deployed one. */
 export async function readInstalledRelease(session: Session): Promise<InstalledRelease | undefined> {
@@ -73,9 +84,15 @@ export async function readInstalledRelease(session: Session): Promise<InstalledR
     throw new CliFailure("Refused", `the Helm release is ${latest.status}: let that finish, or see ${command}`);
   }
   const { revision, app_version: version } = revisions.findLast(({ status }) => status === "deployed") ?? latest;
-  const text = await runHelm(session, ["get", "values", HELM_RELEASE, `--revision=${revision}`, "--output=json"]);
-  const values: unknown = JSON.parse(text);
-  return { version, isDeployed: latest.status === "deployed", values: isJson(values) ? values : {} };
+  const failed = revisions.findLast(
+    (each) => each.revision > revision && !each.description.includes("pre-upgrade hooks failed"),
+  )?.revision;
+  return {
+    version,
+    isDeployed: latest.status === "deployed",
+    values: await readValues(session, revision),
+    unfinished: failed === undefined ? undefined : { revision: failed, values: await readValues(session, failed) },
+  };
 }
 
 /** Returns the agents' pod spec. Helm renders the whole chart for it, so invalid values fail before anything has changed. */
