@@ -126,7 +126,10 @@ describe("after a clean stop", () => {
 });
 
 test.each([
-  ["a blackout", "power P off; power S off; wait 10; power S on"],
+  [
+    "a blackout without durable commits",
+    'spec db {"checkpoint":{"durableCommits":false}}; wait 10; power P off; power S off; wait 10; power S on',
+  ],
   ["an unclean stop", `unclean-stops; ${STOP}; power P off; wait 10; skip 90; twinrun start db`],
 ])("Ready names the override if only the standby's node is up after %s", async (_, commands) => {
   const world = await play({ source: "template" }, `${commands}; wait 10; skip 90; wait 5`);

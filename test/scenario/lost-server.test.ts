@@ -263,6 +263,11 @@ test.each([{ reason: "fire" }, undefined])(
   },
 );
 
+test("a standby that has missed writes is not said to have all commits, as its last engine has reported", async () => {
+  await begin("power node-b off; wait 15; twinrun stop web; wait 20; power node-a off; power node-b on; wait 100");
+  expect(readPlan().text).toMatch(/^shop\/web is stopped, and is STARTED[.] .* as of \S+Z, \S+ old[.] .* OVERRIDE/m);
+});
+
 test("a VM that is down is recovered after a user has deleted the Node, although it has no volume there", async () => {
   await begin(BEHIND);
   const facts = readFacts();
