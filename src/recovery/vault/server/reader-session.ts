@@ -204,10 +204,7 @@ export class ReaderSession {
         return list;
       }
       if (pointsMax === 0) {
-        throw new VaultRefusal(
-          "BadRequest",
-          `${guests.length} VMs do not fit into one reply: select one by its uid`,
-        );
+        throw new VaultRefusal("BadRequest", `${guests.length} VMs do not fit into one reply: select one by its uid`);
       }
     }
   }

@@ -94,6 +94,8 @@ async function resync({ isInterrupted = false, isCompared = true } = {}): Promis
       put("standby", frame.offset, frame.data);
     } else if (frame.tag === "diskZero") {
       put("standby", frame.offset, Buffer.alloc(frame.bytes));
+    } else if (frame.tag === "bulkEnd") {
+      copy.receive(frame);
     } else if (isInterrupted) {
       copy.end();
     } else {
@@ -108,7 +110,8 @@ async function resync({ isInterrupted = false, isCompared = true } = {}): Promis
     stream,
     sender: { backpressure: () => undefined, send: (_epoch: number, parts: FrameParts) => respond(decode(parts)) },
     overwrites: { beginResync: () => [createPermit(true)], report: (found: unknown) => (disputed = found) },
-    queryChanges: isCompared ? undefined : () => Promise.resolve(new Map([[0, new DirtyMap(BYTES)]])),
+    queryChanges: () => Promise.resolve(new Map(isCompared ? [] : [[0, new DirtyMap(BYTES)]])),
+    onDisksCopied: () => undefined,
     contract: () => ({}),
     stats: {},
     log,
