@@ -33,7 +33,7 @@ jobs:
       - run: make github-gcc
       # All jobs share the cache of `make setup`. One for each shard would exceed a repository's quota.
       - id: cache
-        if: inputs.target != 'lint' && !startsWith(inputs.shard, 'model')
+        if: inputs.target != 'lint' && !startsWith(inputs.shard, 'model') && inputs.shard != 'scenarios'
         uses: actions/cache/restore@v5
         with:
           path: ${{ env.TWINRUN_CACHE }}

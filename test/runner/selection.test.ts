@@ -4,7 +4,7 @@ import { expectNone, paths } from "../repository.ts";
 import { ciRules } from "../shards.ts";
 import { applyCutoff, formatSelection, type Selection, selectShards } from "./selection.ts";
 
-const ALWAYS = ["test", "model", "safety", "core"];
+const ALWAYS = ["test", "model", "scenarios", "safety", "core"];
 const FOR_DATA = ["hosts", "system-recovery", "api-safety", "cluster-safety"];
 const OTHERS = ["hosts-setups", "api", "system", "contracts"];
 
