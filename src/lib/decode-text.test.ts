@@ -1,4 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { decodePem, decodeText } from "./decode-text.ts";
 
 const text = "# Test\r\nname: Prüfstand\r\n";
@@ -19,8 +20,8 @@ describe.each([
 
   test("is refused in UTF-16 without a mark", () => {
     const bytes = Buffer.from(text, "utf16le");
-    expect(() => decode(bytes)).toThrow("UTF-16 without a byte order mark");
-    expect(() => decode(swapped(bytes))).toThrow("UTF-16 without a byte order mark");
+    expect(() => decode(bytes)).toThrow(failureWith("BadText", "UTF-16"));
+    expect(() => decode(swapped(bytes))).toThrow(failureWith("BadText", "UTF-16"));
   });
 
   test("may be empty, or have one byte", () => {
@@ -30,11 +31,11 @@ describe.each([
 
 test("a letter in Windows-1252 is refused with its line, except between the blocks of PEM", () => {
   const bytes = Buffer.from(text, "latin1");
-  expect(() => decodeText(bytes)).toThrow(/^line 2 .* Windows-1252: save it as UTF-8$/);
+  expect(() => decodeText(bytes)).toThrow(failureWith("BadText", "line 2", "Windows-1252"));
   expect(decodePem(bytes)).toContain("fstand");
 });
 
 test("PEM may have a lone carriage return only at its end, where a shell's $(cat FILE) leaves one", () => {
   expect(decodePem(Buffer.from("a\r\nb\r"))).toBe("a\r\nb\r");
-  expect(() => decodePem(Buffer.from("a\rb\r"))).toThrow("line 1 has a carriage return without a line feed");
+  expect(() => decodePem(Buffer.from("a\rb\r"))).toThrow(failureWith("BadText", "line 1", "carriage return"));
 });

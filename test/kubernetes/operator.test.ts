@@ -481,8 +481,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
         readText(primary.spec, "domain", "firmware", "uuid"),
       );
       expect(readObjects(standby.spec, "networks")[0]).toMatchObject({ multus: { networkName: "lan" } });
-      expect(standby.metadata.ownerReferences).toBeUndefined();
-      expect(primary.metadata.ownerReferences).toMatchObject([{ kind: "ProtectedVM", name: "web" }]);
+      expect([primary, standby].map(({ metadata }) => metadata.ownerReferences)).toEqual([undefined, undefined]);
       expect((await waitFor(dataVolumes, "shop", `system-${second}`)).spec).toMatchObject({
         source: { blank: {} },
         pvc: { resources: { requests: { storage: "11Gi" } }, storageClassName: "fast-b" },

@@ -148,7 +148,7 @@ function encodeItem(item: Item): string {
     case "refuse":
       return `r${item.code}`;
     case "guestDied":
-      return `d${item.session === undefined ? "" : sessionMarks(item.session)}`;
+      return `d${sessionMarks(item.session)}`;
     default:
       return encodeValue(item);
   }

@@ -296,7 +296,7 @@ function freshNonce(world: World, node: string): string {
   world.links
     .flatMap(({ queues }) => queues.flat())
     .forEach((item) => {
-      markUsed("session" in item ? (item.session ?? "") : item.tag === "welcome" ? (item.holds?.session ?? "") : "");
+      markUsed("session" in item ? item.session : item.tag === "welcome" ? (item.holds?.session ?? "") : "");
     });
   for (const call of world.calls) {
     markUsed(call.tag === "read" ? "" : call.request.requestId);

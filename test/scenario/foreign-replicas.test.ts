@@ -1,5 +1,6 @@
 /** A GuestPair with a replica outside its VM's namespace, as a backup from 0.5.0 or earlier can bring one back. */
 import { describe, expect, test } from "@jest/globals";
+import { omitUndefined } from "../../src/lib/omit-undefined.ts";
 import { present } from "../../src/lib/assert.ts";
 import { nameOf } from "./cluster.ts";
 import { PresetScenario } from "./preset-scenario.ts";
@@ -57,7 +58,7 @@ test("a restored VM is not resumed, and its deletion removes nothing", async () 
   const { cluster } = scenario;
   const vm = present(cluster.listKind("ProtectedVM")[0], "the VM");
   cluster.erase(vm.kind, vm.metadata);
-  const { uid, ...metadata } = vm.metadata;
+  const metadata = omitUndefined({ ...vm.metadata, uid: undefined });
   cluster.put({ apiVersion: vm.apiVersion, kind: vm.kind, metadata, spec: vm.spec });
   const names = scenario.names();
   cluster.lastAction = "";

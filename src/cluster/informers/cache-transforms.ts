@@ -157,8 +157,9 @@ export function trimVmi(object: RawObject): Vmi & Pick<Trimmed<Vmi>, "status"> {
       ...trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL, TRIAL_LABEL], annotations: [SKIP_RESTORE_ANNOTATION] }),
       ...trimOwners(object),
     },
-    memoryBytes: isProtected ? readPluggableParts(spec).memoryBytes : undefined,
-    requestedBytes: isProtected ? readRequestedBytes(spec) : undefined,
+    ...(isProtected
+      ? { memoryBytes: readPluggableParts(spec).memoryBytes, requestedBytes: readRequestedBytes(spec) }
+      : {}),
     outline: isProtected ? undefined : summarizeInstance(spec, status),
     spec: isProtected ? trimVmiSpec(spec) : {},
     status: {

@@ -3,6 +3,7 @@ import { createPrivateKey, generateKeyPairSync } from "node:crypto";
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { readPemFile } from "../linux/config-text.ts";
 import { parseConfigYaml, readConfigYaml } from "./config-yaml.ts";
 import { parseYamlDocuments } from "./yaml-documents.ts";
@@ -56,7 +57,7 @@ test("a key may have the line ends of Windows, but not lone carriage returns", (
   writeFileSync(path, pem.replaceAll("\n", "\r\n"));
   expect(createPrivateKey(readPemFile(path)).equals(privateKey)).toBe(true);
   writeFileSync(path, pem.replaceAll("\n", "\r"));
-  expect(() => readPemFile(path)).toThrow("carriage return");
+  expect(() => readPemFile(path)).toThrow(failureWith("BadText", "carriage return"));
 });
 
 test("a disk image is refused", () => {

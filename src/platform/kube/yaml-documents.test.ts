@@ -1,5 +1,6 @@
 /** The expected values are those that Helm 3.19 reads. */
 import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../test/fixtures/messages.ts";
 import { parseConfigYaml } from "./config-yaml.ts";
 import { encodeOutput } from "./object-text.ts";
 import { parseYamlDocuments } from "./yaml-documents.ts";
@@ -41,6 +42,8 @@ test("lines may end as on Windows, also in a configuration file", async () => {
 });
 
 test.each(["\r", "\r\r\n"])("lines that end with %j are refused, and not taken for one comment", async (end) => {
-  await expect(parseYamlDocuments(lines.join(end))).rejects.toThrow("line 1 has a carriage return");
-  expect(() => parseConfigYaml(lines.join(end))).toThrow("line 1 has a carriage return");
+  await expect(parseYamlDocuments(lines.join(end))).rejects.toThrow(
+    failureWith("BadText", "line 1", "carriage return"),
+  );
+  expect(() => parseConfigYaml(lines.join(end))).toThrow(failureWith("BadText", "line 1", "carriage return"));
 });

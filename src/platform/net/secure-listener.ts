@@ -228,9 +228,7 @@ export class SecureListener {
       if (this.#options.extraServices?.includes(peer.service) !== true) {
         assertPeer(peer, this.#options.expected.service, this.#options.expected.name);
       }
-      if (this.#options.requiresProtocol === true && typeof socket.alpnProtocol !== "string") {
-        throw noCommonProtocol(remote);
-      }
+      this.#assertProtocol(socket, remote);
       if (this.#connectionCount >= this.#limits.connectionsMax) {
         const limit = this.#limits.connectionsMax;
         throw tooMany(limit, `${limit} connections are open`);
@@ -244,6 +242,12 @@ export class SecureListener {
       }
       this.#options.onProblem(error, remote);
       socket.destroy();
+    }
+  }
+
+  #assertProtocol({ alpnProtocol }: TLSSocket, remote: Target): void {
+    if (this.#options.requiresProtocol === true && typeof alpnProtocol !== "string") {
+      throw noCommonProtocol(remote);
     }
   }
 

@@ -14,7 +14,7 @@ import {
   type VolumeCheckRequest,
 } from "../../../api/volume-check-request.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
-import { type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import {
   findOwnerSide,

@@ -19,7 +19,7 @@ afterEach(() => {
 
 function idOf(tenant: string): string {
   const response = service.respond(tenant, { tag: "health" });
-  return response.tag === "health" ? (response.store ?? "") : JSON.stringify(response);
+  return response.tag === "health" ? response.store : JSON.stringify(response);
 }
 
 function claim(by: string, view: number, { tenant = "plant", leader = "a", witness = idOf(tenant) } = {}): unknown {
