@@ -58,7 +58,7 @@ test("a restored VM is not resumed, and its deletion removes nothing", async () 
   const { cluster } = scenario;
   const vm = present(cluster.listKind("ProtectedVM")[0], "the VM");
   cluster.erase(vm.kind, vm.metadata);
-  const metadata = omitUndefined({ ...vm.metadata, uid: undefined });
+  const metadata = { ...omitUndefined({ ...vm.metadata, uid: undefined }), name: vm.metadata.name };
   cluster.put({ apiVersion: vm.apiVersion, kind: vm.kind, metadata, spec: vm.spec });
   const names = scenario.names();
   cluster.lastAction = "";
